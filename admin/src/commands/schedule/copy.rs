@@ -286,6 +286,7 @@ impl Copies {
         for partition in self.partitions(target)? {
             self.filter.partitions = vec![partition];
             let copied = source.copied_to(self.client.clone(), partition).await?;
+            let log_end_offset = source.log_end(partition).await.context(SOURCE_FAILED)?;
             let mut pages = source.list(self.filter.clone());
             while let Some(mut page) = pages.next().await.context(SOURCE_FAILED)? {
                 let duplicates = page
@@ -293,7 +294,8 @@ impl Copies {
                     .count();
                 self.counts.duplicate += i64::try_from(duplicates)?;
                 for records in self.requests(page) {
-                    self.send(Source::Held(source.with_topic(records))).await?;
+                    let held = pb::HeldRecords { log_end_offset, ..source.with_topic(records) };
+                    self.send(Source::Held(held)).await?;
                 }
             }
         }

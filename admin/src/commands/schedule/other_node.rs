@@ -2,7 +2,7 @@
 
 use std::{collections::HashSet, path::PathBuf};
 
-use proto::admin::v1 as pb;
+use proto::admin::v1::{self as pb, topic_service_client::TopicServiceClient};
 
 use super::{client::Client, place};
 use crate::{
@@ -16,6 +16,7 @@ use crate::{
 /// A topic on another node.
 pub(super) struct OtherNode {
     client: Client,
+    channel: grpc::Channel,
     pub(super) topic: pb::Topic,
 }
 
@@ -40,7 +41,8 @@ impl OtherNode {
         let channel = grpc::connect(&target.admin().await?, None).await?;
         Ok(Self {
             topic: place::topic(&channel, topic).await?,
-            client: Client::new(channel),
+            client: Client::new(channel.clone()),
+            channel,
         })
     }
 
@@ -60,7 +62,19 @@ impl OtherNode {
         pb::HeldRecords {
             topic_id: self.topic.topic_id.clone(),
             records,
+            log_end_offset: 0,
         }
+    }
+
+    /// Returns the end of a partition's log. All its schedule ids are lower.
+    pub(super) async fn log_end(&self, partition: i32) -> anyhow::Result<i64> {
+        let request = pb::GetPartitionRequest {
+            topic: self.topic.name.clone(),
+            partition,
+        };
+        let response = TopicServiceClient::new(self.channel.clone()).get_partition(request).await;
+        let found = response.map_err(grpc::to_error)?.into_inner().partition;
+        Ok(found.unwrap_or_default().log_end_offset)
     }
 
     /// Returns the schedule ids of the records whose copies the target holds. Their message ids are free after the window.

@@ -11,7 +11,7 @@ use partition::{
 };
 use peers::level::Level;
 use proto::admin::v1::{self as pb, copy_scheduled_messages_request::Source};
-use storage::units::{DueTime, ScheduleId, TimestampMs, TopicId};
+use storage::units::{DueTime, Offset, ScheduleId, TimestampMs, TopicId};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio_util::sync::CancellationToken;
 use tonic::{Code, Status};
@@ -26,6 +26,8 @@ use crate::grpc::{
 
 /// So many schedule keys are sought in the other partitions with one call.
 const KEYS_PER_SEARCH: usize = 200;
+/// The most offsets that a call skips. Each 2^31 of them can take a segment.
+const SKIPPED_MAX: i64 = 1 << 42;
 
 /// The `turn` is kept while the records are in memory, also if the client goes away.
 pub(super) async fn respond(
@@ -69,6 +71,7 @@ pub(super) async fn respond(
             .ok_or_else(|| unavailable("PARTITION_OFFLINE", why))
     };
     check_replicas()?;
+    let source_end = source_end(request.source.as_ref(), &partition)?;
     let turn = Arc::new(turn);
     let (originals, next) = originals(
         &broker,
@@ -99,6 +102,7 @@ pub(super) async fn respond(
             now,
         };
         let _turn = turn;
+        target.skip_offsets(source_end)?;
         target.hold(originals, || {
             broker.fire.watch(&of);
             !ended.is_cancelled()
@@ -128,6 +132,18 @@ pub(super) async fn respond(
         next_schedule_id: next.map(|id| id.0),
         removed,
     })
+}
+
+/// Returns the end of the offsets that another topic may have used as schedule ids.
+fn source_end(source: Option<&Source>, partition: &Partition) -> Result<Offset, Status> {
+    let Some(Source::Held(held)) = source else {
+        return Ok(Offset(0));
+    };
+    if held.log_end_offset > partition.offsets().log_end.0.saturating_add(SKIPPED_MAX) {
+        let why = format!("must be at most {SKIPPED_MAX} behind the end of the partition");
+        return Err(invalid("held.log_end_offset", why));
+    }
+    Ok(Offset(held.log_end_offset))
 }
 
 /// Returns the records to copy, and the start of the next page.

@@ -12,7 +12,9 @@ use std::collections::{HashMap, HashSet};
 use bytes::Bytes;
 use kafka_compat::message_ids::MessageIdHash;
 use storage::{
-    log::AppendError,
+    batch::BatchHeader,
+    frame::Holds,
+    log::{AppendError, Frame, Unit},
     units::{Offset, ScheduleId, TimestampMs, TopicId},
 };
 
@@ -165,6 +167,25 @@ impl CopyTarget<'_> {
             }
         }
         Ok(counts)
+    }
+
+    /// Leaves the offsets below `end` unused, so that no later record gets one of them as its schedule id. Blocks on the disk.
+    pub fn skip_offsets(&self, end: Offset) -> Result<(), HeldError> {
+        let first = self.partition.offsets().log_end;
+        if first >= end || self.is_dry_run {
+            return Ok(());
+        }
+        while let missing @ 1.. = end.0 - self.partition.offsets().log_end.0 {
+            let offsets = BatchHeader::plain(i32::try_from(missing).unwrap_or(i32::MAX), self.now.0);
+            let (header, body) = Holds::default().encode(&offsets, &[], None);
+            let unit = Unit {
+                frames: vec![Frame { header, body }],
+            };
+            (self.partition.append_own(unit, self.now)).map_err(HeldError::Append)?;
+        }
+        tracing::info!(topic = %self.partition.topic, partition = self.partition.key.index, from = first.0, to = end.0,
+            why = "the source of a copy has used them as schedule ids", "offsets are skipped");
+        Ok(())
     }
 
     /// Decides about some copies, and appends them. Returns `None` if the message ids have changed meanwhile.

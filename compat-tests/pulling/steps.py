@@ -75,7 +75,7 @@ class Job:
         wait_until("the worker has ended", lambda: not os.path.exists(f"/proc/{worker}/exe"), WAIT_S, 0.1)
 
     def rpc(self, method: str, **fields: object) -> dict[str, Any] | None:
-        request = {"jobId": self.inbox, "options": {"inbox": self.inbox, "topic": self.topic}, **fields}
+        request = {"jobId": self.inbox, "options": {"inbox": self.inbox, "topic": self.topic, "waitForInbox": True}, **fields}
         return next(iter(self.node.rows("rpc", f"PullService/{method}", json.dumps(request))), None)
 
     def repeat_from(self, state: dict[str, Any]) -> None:

@@ -6,7 +6,7 @@ import json
 
 from harness.node import Node
 
-JOB = {"jobId": "pulled.later", "options": {"inbox": "pulled.later", "topic": "pulled"}}
+JOB = {"jobId": "pulled.later", "options": {"inbox": "pulled.later", "topic": "pulled", "waitForInbox": True}}
 SOURCE = "127.0.0.1:1"
 # Only workers interpret it.
 PROGRESS = "the progress"

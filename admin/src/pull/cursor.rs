@@ -41,9 +41,11 @@ pub(super) struct Cursor {
     /// The offsets of the inbox; `None` while its partition has no leader.
     pub(super) bounds: Option<Range<i64>>,
     /// The leader epoch in which our log is known to have the acked records.
-    own_epoch: Option<i32>,
+    pub(super) own_epoch: Option<i32>,
     /// Why the node has not taken the last batch.
     pub(super) refusal: Option<String>,
+    /// Whether that was a limit of held records.
+    pub(super) is_at_limit: bool,
     /// The offset from which a reader has failed.
     unreadable: Option<i64>,
     /// The next offset at which the pulled records have turned out to be unreadable. A reader then begins without them.
@@ -67,6 +69,7 @@ impl Cursor {
             bounds: None,
             own_epoch: None,
             refusal: None,
+            is_at_limit: false,
             unreadable: None,
             unverified: None,
             waits: None,
@@ -235,7 +238,7 @@ impl Cursor {
         self.mark.own = self
             .own_epoch
             .zip(own_end.max(self.mark.own.map(|(_, end)| end)));
-        (self.refusal, self.distance) = (None, 0);
+        (self.refusal, self.is_at_limit, self.distance) = (None, false, 0);
     }
 
     /// Notes that the records which were read may be stored without an ack.

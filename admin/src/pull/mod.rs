@@ -6,6 +6,7 @@
 
 mod cursor;
 mod inbox;
+mod read_times;
 mod record;
 mod session;
 mod start;

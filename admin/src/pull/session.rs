@@ -9,6 +9,7 @@ use tokio::time::Instant;
 use super::{
     cursor::Cursor,
     inbox::Inbox,
+    read_times::{NodeTime, ReadTimes},
     start::{self, Settings},
     state::State,
     topic::{Sink, TIMEOUT, Topic},
@@ -68,6 +69,8 @@ pub(super) struct Session<'a> {
     pub(super) topic: Topic,
     pub(super) state: State,
     pub(super) cursors: Vec<Cursor>,
+    /// `None` if deliveries do not wait for the inbox.
+    pub(super) read_times: Option<ReadTimes>,
     store: PullServiceClient<Channel>,
     version: u64,
     /// Whether the stored state allows further records.
@@ -91,6 +94,24 @@ async fn load(
         .await
         .map_err(grpc::to_error)?
         .into_inner())
+}
+
+/// Reports how far partitions are read, and returns the time of the node.
+async fn report_read(
+    store: &mut PullServiceClient<Channel>,
+    settings: &Settings,
+    partitions: Vec<pb::InboxRead>,
+) -> anyhow::Result<NodeTime> {
+    let request = pb::ReportInboxReadRequest {
+        job_id: settings.job.job_id.clone(),
+        job_create_time: settings.job.create_time,
+        partitions,
+    };
+    let response = store.report_inbox_read(request).await;
+    Ok(NodeTime {
+        ms: response.map_err(grpc::to_error)?.into_inner().time_ms,
+        at: Instant::now(),
+    })
 }
 
 impl<'a> Session<'a> {
@@ -124,6 +145,7 @@ impl<'a> Session<'a> {
             sink,
             topic,
             state,
+            read_times: None,
             store,
             version: stored.version,
             may_send: false,
@@ -149,7 +171,27 @@ impl<'a> Session<'a> {
             }
         }
         session.save(false).await?;
+        if settings.pull.wait_for_inbox() {
+            let node_time = report_read(&mut session.store, settings, Vec::new()).await?;
+            session.read_times = Some(ReadTimes::new(session.cursors.len(), node_time));
+        }
         Ok(session)
+    }
+
+    /// Tells the node up to which time the partitions are read. A failure ends the session: the node may have started again with fewer records.
+    pub(super) async fn report_read_times(&mut self) -> anyhow::Result<()> {
+        let Some(times) = &mut self.read_times else {
+            return Ok(());
+        };
+        let asked_at = Instant::now();
+        if let Some(partitions) = times.without_goal(&self.cursors, asked_at) {
+            times.set_goals(self.inbox.ends(&partitions)?, asked_at, Instant::now());
+        }
+        let reached = times.take_reached(&self.cursors);
+        if !reached.is_empty() {
+            times.node_time = report_read(&mut self.store, self.settings, reached).await?;
+        }
+        Ok(())
     }
 
     /// Returns the time from which the topic has all message ids, with a margin for clocks.
@@ -256,6 +298,8 @@ impl<'a> Session<'a> {
                 .filter_map(|(index, (new, old))| (new.mark.own != old.mark.own).then_some(index))
                 .collect(),
             value: serde_json::to_string(&state)?,
+            inbox_partitions: Some(state.partitions.len().try_into()?),
+            delivers_before_ms: state.delivers_before,
         };
         self.store
             .save_pull_state(request)
@@ -315,6 +359,7 @@ impl<'a> Session<'a> {
             caught_up,
             paused,
             dead_letters: self.state.dead_letters,
+            reads_late: (self.read_times.as_ref()).is_some_and(|times| times.is_late(Instant::now())),
         });
         worker.set_problem(None);
     }

@@ -24,6 +24,9 @@ pub(super) struct State {
     pub(super) drops_before: Option<i64>,
     /// The ends of the partitions at that time. No later record is dropped.
     pub(super) drops_below: BTreeMap<i32, i64>,
+    /// Records that were due before this time are delivered at once. Later ones wait for their cancels.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) delivers_before: Option<i64>,
     pub(super) partitions: Vec<Partition>,
 }
 

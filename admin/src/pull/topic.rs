@@ -49,6 +49,8 @@ pub(super) enum Outcome {
     Refused(Option<usize>, String),
     /// The batch is not stored now.
     Blocked(String),
+    /// The batch is not stored until held records are delivered or cancelled.
+    AtLimit(String),
     /// The batch may be stored.
     Unknown(String),
 }
@@ -72,7 +74,8 @@ impl Outcome {
                 record.and_then(|record| record.batch_index.try_into().ok()),
                 why,
             ),
-            Some(Kafka::PolicyViolation | Kafka::TopicAuthorizationFailed) => Self::Blocked(why),
+            Some(Kafka::PolicyViolation) => Self::AtLimit(why),
+            Some(Kafka::TopicAuthorizationFailed) => Self::Blocked(why),
             _ => Self::Unknown(format!("{why}; see chronosctl cluster health")),
         }
     }

@@ -104,6 +104,7 @@ impl Queue<'_> {
         if matches!(outcome, Outcome::Unknown(_)) {
             cursor.doubt();
         }
+        cursor.is_at_limit = matches!(outcome, Outcome::AtLimit(_));
         match outcome {
             Outcome::Stored(base) => {
                 self.ack(cursor, entries, Some(base + i64::from(records)));
@@ -112,7 +113,7 @@ impl Queue<'_> {
             }
             Outcome::Refused(_, why) if entries == 1 => self.bad = Some(why),
             Outcome::Refused(index, _) => self.limit = Some(index.unwrap_or(entries / 2).max(1)),
-            Outcome::Blocked(why) | Outcome::Unknown(why) => {
+            Outcome::Blocked(why) | Outcome::AtLimit(why) | Outcome::Unknown(why) => {
                 (cursor.refusal, self.limit, self.is_waiting) = (Some(why), Some(1), true);
             }
         }
@@ -179,6 +180,10 @@ impl Transfer<'_, '_> {
                 control.stop.wait(IDLE_POLL);
                 continue;
             }
+            if self.session.read_times.is_some() {
+                self.note_positions()?;
+                self.session.report_read_times().await?;
+            }
             if failure.is_none() {
                 failure = self.read()?;
             }
@@ -212,15 +217,23 @@ impl Transfer<'_, '_> {
     }
 
     async fn refresh(&mut self) -> anyhow::Result<bool> {
-        let positions = inbox::offsets(&self.reader.position()?);
-        for ((index, queue), cursor) in (0..).zip(&mut self.queues).zip(&mut self.session.cursors) {
+        for (queue, cursor) in self.queues.iter_mut().zip(&mut self.session.cursors) {
             queue.is_waiting = false;
             cursor.resume_if_due(now_ms());
+        }
+        self.note_positions()?;
+        self.session.refresh().await
+    }
+
+    /// Moves the cursors of empty queues to the positions of the reader.
+    fn note_positions(&mut self) -> anyhow::Result<()> {
+        let positions = inbox::offsets(&self.reader.position()?);
+        for ((index, queue), cursor) in (0..).zip(&self.queues).zip(&mut self.session.cursors) {
             if let Some(position) = positions.get(&index).filter(|_| queue.entries.is_empty()) {
                 cursor.reach(*position);
             }
         }
-        self.session.refresh().await
+        Ok(())
     }
 
     /// Takes the records that the reader has. Waits for one if nothing is ready. Returns the error after which the reader cannot continue.
@@ -231,9 +244,11 @@ impl Transfer<'_, '_> {
             .filter(|queue| queue.is_ready())
             .map(|queue| queue.bytes)
             .sum();
+        let times = self.session.read_times.as_ref();
+        let idle_poll = times.map_or(IDLE_POLL, |times| times.poll_timeout(Instant::now()));
         while ready < READY_BYTES_MAX
             && let Some(polled) = self.reader.poll(if ready == 0 {
-                IDLE_POLL
+                idle_poll
             } else {
                 Duration::ZERO
             })
@@ -376,7 +391,7 @@ impl Transfer<'_, '_> {
                     ));
                     queue.ack(cursor, 1, None);
                 }
-                Outcome::Refused(_, cause) | Outcome::Blocked(cause) | Outcome::Unknown(cause) => {
+                Outcome::Refused(_, cause) | Outcome::Blocked(cause) | Outcome::AtLimit(cause) | Outcome::Unknown(cause) => {
                     queue.settle(
                         cursor,
                         Outcome::Blocked(format!(

@@ -5,9 +5,10 @@ use std::{collections::BTreeMap, sync::Arc};
 use data_plane::Broker;
 use jobs::forward::{ForwardError, JobStatus, PartitionReport, Report, Worker};
 use metadata::MetadataError;
+use partition::Slot;
 use proto::admin::v1 as pb;
 use settings::{ForwardOptions, PullOptions};
-use storage::units::TopicId;
+use storage::units::{PartitionKey, TimestampMs, TopicId};
 use tonic::{Code, Request, Response, Status};
 
 use super::{
@@ -204,6 +205,26 @@ impl pb::pull_service_server::PullService for Service {
         saved.map_err(|error| to_status(&error))?;
         Ok(Response::new(pb::SavePullStateResponse {}))
     }
+
+    async fn report_inbox_read(
+        &self,
+        request: Request<pb::ReportInboxReadRequest>,
+    ) -> Result<Response<pb::ReportInboxReadResponse>, Status> {
+        let (broker, request) = (&self.broker, request.into_inner());
+        let created_ms = proto::time::millis(request.job_create_time.as_ref());
+        let topic = broker.forward_jobs.pulled_topic(&request.job_id);
+        let topic = topic.map_err(|error| to_status(&error))?;
+        for read in &request.partitions {
+            let key = topic.as_ref().map(|topic| PartitionKey { topic: topic.id, index: read.partition });
+            if let Some(Slot::Online(partition)) = key.and_then(|key| broker.registry.get(key))
+                && partition.leader_epoch().0 == read.leader_epoch
+                && partition.note_inbox_read(&request.job_id, created_ms, TimestampMs(read.time_ms))
+            {
+                broker.fire.watch(&partition);
+            }
+        }
+        Ok(Response::new(pb::ReportInboxReadResponse { time_ms: broker.now().0 }))
+    }
 }
 
 fn read_pull(options: pb::PullOptions) -> PullOptions {
@@ -214,6 +235,7 @@ fn read_pull(options: pb::PullOptions) -> PullOptions {
         topic: options.topic,
         back: options.back,
         start: options.start,
+        waits_for_inbox: options.wait_for_inbox,
         key_is_schedule_key: options.key_is_schedule_key,
     }
 }
@@ -230,6 +252,7 @@ fn pull_to_proto(options: PullOptions) -> pb::PullOptions {
         back: options.back,
         start: options.start,
         overdue: overdue.into(),
+        wait_for_inbox: options.waits_for_inbox,
         key_is_schedule_key: options.key_is_schedule_key,
     }
 }
@@ -342,6 +365,7 @@ fn to_proto(status: &JobStatus) -> pb::ForwardJob {
         records: conversions::to_i64(status.records),
         behind: status.behind,
         pull: status.pull.clone(),
+        deliveries_wait: status.deliveries_wait,
         retained_bytes: conversions::to_i64(status.retained_bytes),
         partitions: partitions.collect(),
         lag,

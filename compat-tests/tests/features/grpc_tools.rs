@@ -179,7 +179,7 @@ fn forward(caller: &Caller<'_>) {
     assert_eq!(listed["jobs"][0]["jobId"], "f", "{listed}");
     caller.ask("ForwardService/DeleteForwardJob", of_job());
     caller.refused("ForwardService/GetForwardJob", of_job(), "JOB_NOT_FOUND");
-    let pull = json!({"inbox": "in", "topic": "t"});
+    let pull = json!({"inbox": "in", "topic": "t", "waitForInbox": true});
     let options = json!({"pull": pull, "bootstrapServers": "kafka:9092", "externalWorker": true});
     caller.ask(
         "ForwardService/CreateForwardJob",
@@ -188,6 +188,9 @@ fn forward(caller: &Caller<'_>) {
     let save = json!({"jobId": "f", "options": pull, "value": "first"});
     caller.ask("PullService/SavePullState", save.clone());
     caller.refused("PullService/SavePullState", save, "STATE_CHANGED");
+    let of_earlier_worker = json!({"jobId": "f", "options": {"inbox": "in", "topic": "t"}, "version": 1});
+    caller.refused("PullService/SavePullState", of_earlier_worker, "JOB_CONFLICT");
+    caller.ask("PullService/ReportInboxRead", json!({"jobId": "f"}));
     let state = caller.ask(
         "PullService/GetPullState",
         json!({"jobId": "f", "options": pull}),

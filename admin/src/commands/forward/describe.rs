@@ -4,6 +4,7 @@ use output::Format;
 use proto::admin::v1 as pb;
 use serde::Serialize;
 
+use super::pull_options;
 use crate::time::{duration_ms, spoken};
 
 /// The columns of a table.
@@ -36,6 +37,10 @@ pub(super) struct Described {
     retained_bytes: i64,
     #[serde(skip_serializing_if = "Option::is_none")]
     dead_letters: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    deliveries_wait: Option<bool>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    warnings: Vec<String>,
     worker_host: Option<String>,
     worker_process_id: Option<i64>,
     partitions: Vec<PartitionRow>,
@@ -52,15 +57,17 @@ struct PartitionRow {
 }
 
 /// Prints a table of jobs, and a sentence for each problem.
-pub(super) fn jobs(format: Format, jobs: &[pb::ForwardJob]) -> anyhow::Result<()> {
+pub(super) fn jobs(format: Format, jobs: &[pb::ForwardJob], of_topics: &[pb::HealthProblem]) -> anyhow::Result<()> {
     if !format.is_for_people() {
-        return output::rows(format, &jobs.iter().map(describe).collect::<Vec<_>>());
+        let described = jobs.iter().map(|job| with_warnings(job, of_topics));
+        return output::rows(format, &described.collect::<Vec<_>>());
     }
     output::rows(format, &jobs.iter().map(row).collect::<Vec<_>>())?;
     for problem in jobs
         .iter()
         .flat_map(problems)
         .chain(jobs.iter().filter_map(dead_letters))
+        .chain(jobs.iter().flat_map(|job| warnings(job, of_topics)))
     {
         output::text(&problem);
     }
@@ -68,9 +75,9 @@ pub(super) fn jobs(format: Format, jobs: &[pb::ForwardJob]) -> anyhow::Result<()
 }
 
 /// Prints a job and its partitions.
-pub(super) fn job(format: Format, job: &pb::ForwardJob) -> anyhow::Result<()> {
+pub(super) fn job(format: Format, job: &pb::ForwardJob, of_topics: &[pb::HealthProblem]) -> anyhow::Result<()> {
     if !format.is_for_people() {
-        return output::rows(format, &[describe(job)]);
+        return output::rows(format, &[with_warnings(job, of_topics)]);
     }
     output::rows(format, &[row(job)])?;
     let partitions = job.partitions.iter().map(|partition| PartitionRow {
@@ -83,10 +90,37 @@ pub(super) fn job(format: Format, job: &pb::ForwardJob) -> anyhow::Result<()> {
         .into_iter()
         .chain(missing_topics(job))
         .chain(dead_letters(job))
+        .chain(warnings(job, of_topics))
     {
         output::text(&problem);
     }
     Ok(())
+}
+
+fn with_warnings(job: &pb::ForwardJob, of_topics: &[pb::HealthProblem]) -> Described {
+    Described {
+        warnings: warnings(job, of_topics),
+        ..describe(job)
+    }
+}
+
+/// Returns the sentences about the deliveries and cancels of a pull job. `of_topics` has problems of any topics.
+fn warnings(job: &pb::ForwardJob, of_topics: &[pb::HealthProblem]) -> Vec<String> {
+    let Some(options) = pull_options(job) else {
+        return Vec::new();
+    };
+    let topic = &options.topic;
+    let of_wait = if job.deliveries_wait {
+        Some(format!("deliveries of {topic} wait until the inbox is read; `chronosctl pull stop` would end that"))
+    } else {
+        (!options.wait_for_inbox()).then(|| {
+            "a record can be delivered while its cancel is unread; to prevent that, repeat `pull start` with --replace --wait-for-inbox, or set pull.wait.for.inbox=true".to_owned()
+        })
+    };
+    let of_topic = of_topics.iter().filter(|problem| problem.subject == *topic);
+    let of_topic = of_topic.map(|problem| format!("{} (the producers of the inbox have the client id 'chronosctl' here)", problem.message));
+    let all = of_wait.into_iter().chain(of_topic);
+    all.map(|warning| format!("job {}: {warning}", job.job_id)).collect()
 }
 
 fn dead_letters(job: &pb::ForwardJob) -> Option<String> {
@@ -205,6 +239,8 @@ pub(super) fn describe(job: &pb::ForwardJob) -> Described {
         lag_ms: job.lag.as_ref().map(duration_ms),
         retained_bytes: job.retained_bytes,
         dead_letters: job.pull.as_ref().map(|pull| pull.dead_letters),
+        deliveries_wait: pull_options(job).map(|_| job.deliveries_wait),
+        warnings: Vec::new(),
         worker_host: worker.map(|worker| worker.host.clone()),
         worker_process_id: worker.map(|worker| worker.process_id),
         partitions: job.partitions.iter().map(describe_partition).collect(),

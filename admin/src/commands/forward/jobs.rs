@@ -15,12 +15,12 @@ pub(super) const DEFAULT: &str = "default";
 pub(super) async fn status(
     mut client: Client,
     format: Format,
-    direction: Direction,
+    (direction, of_topics): (Direction, &[pb::HealthProblem]),
     job: Option<String>,
 ) -> anyhow::Result<ExitCode> {
     match job {
-        Some(_) => describe::job(format, &find(&mut client, direction, job).await?)?,
-        None => describe::jobs(format, &list(&mut client, direction).await?)?,
+        Some(_) => describe::job(format, &find(&mut client, direction, job).await?, of_topics)?,
+        None => describe::jobs(format, &list(&mut client, direction).await?, of_topics)?,
     }
     Ok(ExitCode::SUCCESS)
 }

@@ -64,7 +64,7 @@ pub(super) async fn run(
         ForwardCommand::Run(args) => run::run(target, format, args).await,
         ForwardCommand::Start(args) => start::run(&target.admin().await?, format, args).await,
         ForwardCommand::Status { job } => {
-            jobs::status(connect().await?, format, direction, job).await
+            jobs::status(connect().await?, format, (direction, &[]), job).await
         }
         ForwardCommand::Pause { job } => {
             let mut client = connect().await?;

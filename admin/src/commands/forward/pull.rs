@@ -6,7 +6,7 @@ use anyhow::{Context, bail};
 use clap::{Args, Subcommand};
 use common::Retry;
 use output::Format;
-use proto::admin::v1 as pb;
+use proto::admin::v1::{self as pb, cluster_service_client::ClusterServiceClient};
 use tokio::time::Instant;
 
 use super::{
@@ -32,6 +32,8 @@ use crate::{
 /// How long a new job may take to start, and how long it may have a problem meanwhile.
 const START_TIMEOUT: Duration = Duration::from_mins(1);
 const PROBLEM_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long the status waits for the health check.
+const HEALTH_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A command about pulling.
 #[derive(Debug, Subcommand)]
@@ -43,7 +45,7 @@ pub enum PullCommand {
         /// The job's name; shows its partitions, too [default: all jobs]
         job: Option<String>,
     },
-    /// Pause a job; held records are still delivered, also if their cancels wait in the inbox
+    /// Pause a job; if it waits for its inbox, no held record of its topic is delivered meanwhile
     Pause {
         /// The job's name [default: the only job]
         job: Option<String>,
@@ -99,6 +101,9 @@ pub struct StartArgs {
     /// The record key is the schedule key, a tombstone cancels, and scheduler-epoch is a delivery time
     #[arg(long)]
     key_is_schedule_key: bool,
+    /// Deliver a record only when the job has read the inbox up to its due time, so that a cancel there wins [default: true for a new job]
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    wait_for_inbox: Option<bool>,
     /// Name of the job [default: the name of the inbox]
     #[arg(long, value_name = "NAME")]
     job: Option<String>,
@@ -154,6 +159,7 @@ impl StartArgs {
                     start: self.start,
                     overdue: overdue.into(),
                     key_is_schedule_key: self.key_is_schedule_key,
+                    wait_for_inbox: self.wait_for_inbox,
                 }),
                 ..Default::default()
             }),
@@ -174,7 +180,8 @@ pub(in crate::commands) async fn run(
             until_input_ends,
         } => return work(target, &job, until_input_ends).await,
         PullCommand::Status { job } => {
-            return jobs::status(connect().await?, format, Pull, job).await;
+            let misplaced = misplaced_keys(target).await;
+            return jobs::status(connect().await?, format, (Pull, &misplaced), job).await;
         }
         PullCommand::Stop { job } => return jobs::stop(connect().await?, format, Pull, job).await,
         PullCommand::Start(args) => start(args.into_request()?, &mut connect().await?).await?,
@@ -212,6 +219,18 @@ pub(in crate::commands) async fn run(
     };
     output::row(format, &describe::describe(&job), &text(&job))?;
     Ok(ExitCode::SUCCESS)
+}
+
+/// Returns the problems of the health check about schedule keys in wrong partitions; none if the check fails, or the user may not ask for it.
+async fn misplaced_keys(target: &Target) -> Vec<pb::HealthProblem> {
+    let check = async {
+        let channel = grpc::connect(&target.admin().await.ok()?, Some(HEALTH_TIMEOUT)).await;
+        let health = ClusterServiceClient::new(channel.ok()?).get_health(pb::GetHealthRequest {}).await;
+        Some(health.ok()?.into_inner().problems)
+    };
+    let mut problems = Box::pin(check).await.unwrap_or_default();
+    problems.retain(|problem| problem.reason == "KEYS_MISPLACED");
+    problems
 }
 
 /// Fails if a job would begin at the end of its inbox with these options, behind records that it has not read.
@@ -276,7 +295,11 @@ async fn start(
     }
     let why = describe::problem(&job)
         .unwrap_or_else(|| "its worker has not reported yet; see the log of the node".into());
-    if let Some(old) = old {
+    if let Some(mut old) = old {
+        // Without a value, the job would keep the new one.
+        if let Some(pull) = old.options.as_mut().and_then(|options| options.pull.as_mut()) {
+            pull.wait_for_inbox = Some(pull.wait_for_inbox());
+        }
         let request = pb::CreateForwardJobRequest {
             job_id: old.job_id,
             options: old.options,
@@ -299,8 +322,9 @@ fn text(job: &pb::ForwardJob) -> String {
         inbox, topic, back, ..
     } = options.pull.unwrap_or_default();
     if job.state() == pb::ForwardJobState::Paused {
+        let effect = if job.deliveries_wait { "deliveries wait" } else { "cancels do not act" };
         return format!(
-            "the job {id} is paused, so cancels do not act; resume it with `chronosctl pull resume {id}`"
+            "the job {id} is paused, so {effect}; resume it with `chronosctl pull resume {id}`"
         );
     }
     let mut lines = vec![format!(

@@ -11,6 +11,7 @@
 //! takes commands ([`proposing`]), and [`membership`] decides which nodes vote.
 
 mod access;
+mod awaited_inboxes;
 mod cluster_change;
 mod command;
 mod elections;

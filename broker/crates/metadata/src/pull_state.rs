@@ -17,6 +17,12 @@ pub struct PullState {
     pub accepts_duplicates: bool,
     /// Whether an operator lets the worker skip records that the inbox has lost.
     pub skips_lost: bool,
+    /// The number of the inbox's partitions. Workers of release 0.3.0 do not say it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub inbox_partitions: Option<i32>,
+    /// With `--overdue deliver`, the time at which the progress has begun. Records that were due before it are not held.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub delivers_before_ms: Option<i64>,
 }
 
 impl PullState {

@@ -32,6 +32,7 @@ mod header_faults;
 pub mod held;
 mod held_log;
 mod huge_pages;
+mod inbox_wait;
 mod leadership;
 mod lease;
 pub mod message_ids;

@@ -25,6 +25,7 @@ use crate::{
     earlier_keys::EarlierKeys,
     header_faults::HeaderFaults,
     held::HeldRecords,
+    inbox_wait::InboxWait,
     leadership::{AppendedUnit, Leadership},
     offset_and_epoch::{has_replicas, reached, replicas_lag},
 };
@@ -64,6 +65,7 @@ pub struct Partition {
     pub(super) dedup: Dedup,
     pub(super) header_faults: HeaderFaults,
     pub(super) earlier_keys: EarlierKeys,
+    pub(super) inbox_wait: InboxWait,
     /// Each `WorkPermit` of a share group is a read guard. `wait_for_workers` takes the write lock to wait until all are returned.
     pub(super) work: Arc<tokio::sync::RwLock<()>>,
 }
@@ -93,6 +95,7 @@ impl Partition {
             copy_again_at: AtomicI64::new(0),
             header_faults: HeaderFaults::default(),
             earlier_keys: EarlierKeys::default(),
+            inbox_wait: InboxWait::default(),
             work: Arc::default(),
         }
     }

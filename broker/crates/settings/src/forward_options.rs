@@ -189,12 +189,21 @@ pub struct PullOptions {
     pub drops_overdue: Option<bool>,
     /// Whether the record key is the schedule key.
     pub key_is_schedule_key: bool,
+    /// Whether a record is delivered only when the job has read the inbox up to its due time. In a request, `None` stands for the default. A stored
+    /// job has `None` instead of false.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub waits_for_inbox: Option<bool>,
 }
 
 impl PullOptions {
     /// Returns the key of the job's state. The next job with these topics continues with it.
     pub fn state_key(&self) -> String {
         format!("{}/{}", self.topic, self.inbox)
+    }
+
+    /// Returns whether deliveries wait for the inbox.
+    pub fn waits(&self) -> bool {
+        self.waits_for_inbox == Some(true)
     }
 
     /// Returns the id of the forward job for `back`.

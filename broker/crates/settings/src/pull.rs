@@ -8,6 +8,8 @@ use crate::{
     forward_options::{EARLIEST, LATEST},
 };
 
+const WAIT_FOR_INBOX: &str = "pull.wait.for.inbox";
+
 pub(super) fn job(l: &Loaded) -> Result<Option<(String, ForwardOptions)>, ConfigError> {
     let inbox = l.text("pull.inbox");
     let start = l.given("pull.start").map(|text| match text {
@@ -24,6 +26,10 @@ pub(super) fn job(l: &Loaded) -> Result<Option<(String, ForwardOptions)>, Config
         "deliver" | "drop" => Ok(text == "drop"),
         _ => Err(l.invalid("pull.overdue", "allowed values: deliver, drop")),
     });
+    let waits_for_inbox = l.given(WAIT_FOR_INBOX).map(|text| {
+        let parsed = text.to_ascii_lowercase().parse();
+        parsed.map_err(|_| l.invalid(WAIT_FOR_INBOX, "allowed values: true, false"))
+    });
     let options = ForwardOptions {
         bootstrap_servers: list(l.text("pull.bootstrap.servers")).join(","),
         client_settings: client_settings(l.text("pull.client")),
@@ -33,6 +39,7 @@ pub(super) fn job(l: &Loaded) -> Result<Option<(String, ForwardOptions)>, Config
             back: l.flag("pull.back")?,
             start: start.transpose()?,
             drops_overdue: drops_overdue.transpose()?,
+            waits_for_inbox: waits_for_inbox.transpose()?,
             key_is_schedule_key: l.flag("pull.key.is.schedule.key")?,
         }),
         ..ForwardOptions::default()

@@ -1,6 +1,6 @@
 //! Forward jobs. The controller knows their workers, and the leader of each partition knows what is not forwarded yet.
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 use futures::future::join_all;
 use metadata::Image;
@@ -179,6 +179,25 @@ impl Cluster {
             }
         }
         response(Ok(answer))
+    }
+
+    /// Gives the report of a pull worker to the leaders of its partitions. The worker does not wait for the other nodes: a lost one must not delay the
+    /// deliveries of all.
+    pub(super) async fn report_inbox_read(&self, call: &Call) -> http::Response<Body> {
+        let report = call.decode::<pb::ReportInboxReadRequest>().unwrap_or_default();
+        if let Ok(Some(topic)) = self.nodes.broker.forward_jobs.pulled_topic(&report.job_id) {
+            let leader = |read: &pb::InboxRead| topic.partitions.get(usize::try_from(read.partition).ok()?)?.leader;
+            let leaders: BTreeSet<i32> = report.partitions.iter().filter_map(leader).collect();
+            for node in leaders.into_iter().filter(|node| *node != self.own_id()) {
+                let (cluster, path, report) = (self.clone(), call.path().to_owned(), report.clone());
+                tokio::spawn(async move {
+                    let sent = cluster.ask::<_, pb::ReportInboxReadResponse>(node, &path, report);
+                    // The next report follows at once.
+                    let _ = timeout(LEADER_TIMEOUT, sent).await;
+                });
+            }
+        }
+        self.respond_here(call).await
     }
 }
 

@@ -84,6 +84,7 @@ fn route(method: &str) -> Option<Route> {
         "PauseForwardJob" => by!(forward_jobs::<pb::PauseForwardJobResponse>),
         "ResumeForwardJob" => by!(forward_jobs::<pb::ResumeForwardJobResponse>),
         "ReportForwardProgress" => by!(report_forward_progress),
+        "ReportInboxRead" => by!(report_inbox_read),
         "DeleteForwardJob" | "GetPullState" | "SavePullState" | "GetBackup"
         | "CreateBackupPoint" => by!(relay_to_controller),
 

@@ -30,7 +30,7 @@ const ROWS: &[(&[&str], &str)] = &[
     ),
     (
         &["cluster-action --cluster"],
-        "ReportForwardProgress GetPullState SavePullState",
+        "ReportForwardProgress GetPullState SavePullState ReportInboxRead",
     ),
     (&["describe-configs --cluster"], "GetConfig ListLogLevels"),
     (

@@ -73,6 +73,7 @@ impl ForwardJobs {
             }
         }
         if let Some((id, options)) = defined.cloned() {
+            let options = self.with_defaults(&id, options);
             if let Err(error) = self.check_fit(&id, &options) {
                 if is_new {
                     error!(job = id, %error, "the settings {direction}.* are not applied yet");

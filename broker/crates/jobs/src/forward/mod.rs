@@ -39,6 +39,7 @@ use metadata::{
     Command, ForwardCommand, ForwardJob, ForwardProgress, Metadata, MetadataError, Outcome,
 };
 use partition::{Partition, Registry};
+use peers::level::Level;
 use settings::{ForwardOptions, LiveConfig};
 
 /// The highest number of jobs.
@@ -196,6 +197,7 @@ impl ForwardJobs {
         options: ForwardOptions,
         replace: bool,
     ) -> Result<Arc<ForwardJob>, ForwardError> {
+        let options = self.with_defaults(id, options);
         self.check_fit(id, &options)?;
         let known = |job: Arc<ForwardJob>| {
             if job.options == options {
@@ -225,10 +227,12 @@ impl ForwardJobs {
     /// Fails if the level of the cluster or another job excludes a job.
     fn check_fit(&self, id: &str, options: &ForwardOptions) -> Result<(), ForwardError> {
         let image = self.metadata.image();
-        if options.pull.is_some() && image.has_members() {
-            let allowed = image
-                .level
-                .require(peers::level::Level::PULL_JOBS, format_args!("a pull job"));
+        if let Some(pull) = options.pull.as_ref().filter(|_| image.has_members()) {
+            let allowed = if pull.waits() {
+                (image.level).require(Level::INBOX_WAITS, format_args!("waiting for the inbox"))
+            } else {
+                (image.level).require(Level::PULL_JOBS, format_args!("a pull job"))
+            };
             allowed.map_err(|error| ForwardError::Conflict(error.to_string()))?;
         }
         let conflict = image

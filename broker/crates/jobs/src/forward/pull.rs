@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
-use metadata::{Command, ForwardCommand, Outcome, PullState};
+use metadata::{Command, ForwardCommand, Outcome, PullState, Topic};
 use partition::Slot;
+use peers::level::Level;
 use proto::admin::v1::SavePullStateRequest;
-use settings::PullOptions;
+use settings::{ForwardOptions, PullOptions};
 use storage::units::PartitionKey;
 
 use super::{ForwardError, ForwardJobs};
@@ -14,6 +15,24 @@ use super::{ForwardError, ForwardJobs};
 const STATES_MAX: usize = 200;
 
 impl ForwardJobs {
+    /// Returns the options of a request as they are stored. Unless the user has decided, a new pull job waits for its inbox, and an existing one stays
+    /// as it is.
+    pub(super) fn with_defaults(&self, id: &str, mut options: ForwardOptions) -> ForwardOptions {
+        if let Some(pull) = &mut options.pull {
+            let image = self.metadata.image();
+            let known = (image.forward_jobs.get(id)).and_then(|job| job.options.pull.as_ref());
+            let default = known.map_or(image.has_level(Level::INBOX_WAITS), PullOptions::waits);
+            pull.waits_for_inbox = pull.waits_for_inbox.unwrap_or(default).then_some(true);
+        }
+        options
+    }
+
+    /// Returns the topic of a pull job.
+    pub fn pulled_topic(&self, id: &str) -> Result<Option<Arc<Topic>>, ForwardError> {
+        let (job, image) = (self.job(id)?, self.metadata.image());
+        Ok((job.options.pull.as_ref()).and_then(|pull| image.topics.get(&pull.topic).cloned()))
+    }
+
     /// Returns the state of a job. Fails if the worker's options are for other topics.
     pub fn pull_state(
         &self,
@@ -48,6 +67,13 @@ impl ForwardJobs {
     ) -> Result<(), ForwardError> {
         let (id, version) = (request.job_id.as_str(), request.version);
         let image = self.metadata.image();
+        let of_job = (image.forward_jobs.get(id)).and_then(|job| job.options.pull.as_ref());
+        // The last save of a worker whose job has just changed is accepted: it says how many partitions the inbox has.
+        if of_job.is_some_and(PullOptions::waits) && !of_worker.waits() && request.inbox_partitions.is_none() {
+            return Err(ForwardError::Conflict(format!(
+                "the deliveries of the job {id} wait for its inbox, which needs a worker of release 0.4.0 or later; upgrade this chronosctl, or repeat pull start with --replace --wait-for-inbox=false"
+            )));
+        }
         if version == 0
             && self.pull_state(id, of_worker)?.version == 0
             && image.pull_states.len() >= STATES_MAX
@@ -95,6 +121,8 @@ impl ForwardJobs {
         let state = PullState {
             version: version.saturating_add(1),
             value: request.value,
+            inbox_partitions: request.inbox_partitions,
+            delivers_before_ms: request.delivers_before_ms,
             ..PullState::default()
         };
         self.propose_state(of_worker, state).await

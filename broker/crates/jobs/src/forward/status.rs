@@ -40,6 +40,8 @@ pub struct JobStatus {
     pub partitions: Vec<PartitionStatus>,
     /// The last report of a pull job. Only the node that watches the worker has it.
     pub pull: Option<PullStatus>,
+    /// Whether deliveries wait, because a pull job has not read its inbox up to the present.
+    pub deliveries_wait: bool,
 }
 
 /// The state of a partition.
@@ -80,6 +82,11 @@ impl JobStatus {
             behind: 0,
             lag: None,
             pull: None,
+            deliveries_wait: image.awaited_inboxes().iter().any(|inbox| inbox.job == job.id)
+                && (job.is_paused
+                    || live.worker().is_none()
+                    || !live.problem.is_empty()
+                    || live.pull.as_ref().is_none_or(|pull| pull.reads_late)),
             retained_bytes: 0,
             partitions: Vec::new(),
             job,

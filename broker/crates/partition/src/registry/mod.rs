@@ -111,6 +111,8 @@ pub struct Registry {
     pub(super) has_ended_level: AtomicBool,
     /// Whether the last image has `Level::CANCELS`.
     pub(super) has_cancel_level: AtomicBool,
+    /// The inboxes for which deliveries wait in the last image.
+    pub(super) awaited_inboxes: RwLock<Vec<metadata::AwaitedInbox>>,
     /// The partitions whose folder is missing, and whose ISR this node must leave.
     pub(super) lost: watch::Sender<BTreeSet<(TopicId, i32)>>,
     /// The partitions whose damaged last batch was cut off when they were opened.
@@ -165,6 +167,7 @@ impl Registry {
             removal_failed: AtomicBool::new(false),
             has_ended_level: AtomicBool::new(false),
             has_cancel_level: AtomicBool::new(false),
+            awaited_inboxes: RwLock::default(),
             lost: watch::Sender::default(),
             cut_short: Mutex::default(),
             repairs: Mutex::default(),

@@ -61,6 +61,7 @@ impl Registry {
             .config
             .follow(&image.broker_configs, &image.shared_settings.agreed);
         let is_new_level = self.follow_level(image);
+        self.follow_inboxes(image);
         self.open_topics(image, is_new_level);
         self.forget_marked_losses(image);
         self.finish_repairs(image);
@@ -79,6 +80,22 @@ impl Registry {
             }
         }
         is_new
+    }
+
+    /// Tells the open partitions for which inboxes their deliveries wait.
+    fn follow_inboxes(&self, image: &Image) {
+        let awaited = image.awaited_inboxes();
+        let before = std::mem::replace(&mut *self.awaited_inboxes.write(), awaited.clone());
+        if before == awaited {
+            return;
+        }
+        let jobs = telemetry::first_few(awaited.iter().map(|inbox| inbox.job.clone()));
+        info!(jobs, "deliveries wait for the inboxes of these pull jobs");
+        for partition in self.online() {
+            if partition.set_awaited_inboxes(&awaited) {
+                self.options.fire.watch(&partition);
+            }
+        }
     }
 
     fn give_level(&self, held: &HeldRecords) {
@@ -459,6 +476,7 @@ impl Registry {
         let metrics = o.metrics.topic(&topic.name);
         let partition = Partition::new(held, ids, *epoch, Arc::clone(config), metrics);
         partition.set_lack_of_ids(missing.lack.or(self.unmarked_lack(key)));
+        partition.set_awaited_inboxes(&self.awaited_inboxes.read());
         // The first retention pass finds out which records are needed.
         partition.set_needed([Some(NeededRecords::ALL); 3]);
         let partition = Arc::new(partition);

@@ -3,7 +3,7 @@
 use super::key::{Key, key};
 use crate::kind::Kind;
 
-pub(super) const KEYS: [Key; 9] = [
+pub(super) const KEYS: [Key; 10] = [
     key(
         "pull.bootstrap.servers",
         Kind::Text,
@@ -51,6 +51,12 @@ pub(super) const KEYS: [Key; 9] = [
         Kind::Bool,
         "false",
         "The record key is the schedule key, and a tombstone cancels.",
+    ),
+    key(
+        "pull.wait.for.inbox",
+        Kind::Text,
+        "",
+        "Deliver a record only when the job has read the inbox up to its due time: true or false. Without a value, a new job does so, and an existing one stays as it is.",
     ),
     key(
         "pull.job",

@@ -301,7 +301,7 @@ fn rules(
         is_upgraded: request.is_upgraded,
         has_cancel_level: partition.held().has_cancel_level(),
         held_overdue: HeldOverdue {
-            from: settings.backup.restore_pending.then_some(DueTime(i64::MIN)),
+            from: (settings.backup.restore_pending.then_some(DueTime(i64::MIN))).or_else(|| partition.holds_overdue_from()),
             unfired: Vec::new(),
         },
         schedules: Some(ScheduleRules {

@@ -70,7 +70,11 @@ pub(crate) struct Producer {
 
 impl Producer {
     /// Connects, and fails unless the topic has this partition. The broker creates a missing topic, as for any producer.
-    pub(crate) async fn open(bootstrap: &Endpoint, topic: &str, partition: Option<i32>) -> anyhow::Result<Self> {
+    pub(crate) async fn open(
+        bootstrap: &Endpoint,
+        topic: &str,
+        partition: Option<i32>,
+    ) -> anyhow::Result<Self> {
         let mut cluster = Cluster::connect(bootstrap).await?;
         let count = cluster.find_or_create(topic).await?;
         if let Some(partition) = partition {
@@ -92,15 +96,24 @@ impl Producer {
         let response = cluster.any().await.ok()?.ask(&request).await.ok()?;
         self.idle = Some((cluster, since));
         let mut settings = response.results.iter().flat_map(|result| &result.configs);
-        let value = settings.find(|setting| setting.name.as_str() == name)?.value.as_ref()?;
+        let value = settings
+            .find(|setting| setting.name.as_str() == name)?
+            .value
+            .as_ref()?;
         Some(value.trim().to_owned())
     }
 
     /// Sends as many of the first records as fit into a batch, at least one. Returns their acks.
-    pub(crate) async fn send(&mut self, records: &[Record<'_>], place: Place<'_>) -> Result<Vec<Ack>, NotAcked> {
+    pub(crate) async fn send(
+        &mut self,
+        records: &[Record<'_>],
+        place: Place<'_>,
+    ) -> Result<Vec<Ack>, NotAcked> {
         loop {
             let mut batch = Batch::default();
-            let fitting = records.iter().take_while(|record| batch.push(record, self.batch_bytes_max));
+            let fitting = records
+                .iter()
+                .take_while(|record| batch.push(record, self.batch_bytes_max));
             let count = fitting.count();
             let response = match self.send_to_leader(batch.finish(), place).await {
                 Ok(response) => response,
@@ -110,13 +123,19 @@ impl Producer {
             let error = match code.error() {
                 None => return Ok(acks(&response, count)),
                 // The broker refuses a batch as a whole: in a smaller one, the first record can be valid.
-                Some(Kafka::InvalidRecord | Kafka::InvalidTimestamp | Kafka::MessageTooLarge | Kafka::RecordListTooLarge | Kafka::PolicyViolation)
-                    if count > 1 =>
-                {
+                Some(
+                    Kafka::InvalidRecord
+                    | Kafka::InvalidTimestamp
+                    | Kafka::MessageTooLarge
+                    | Kafka::RecordListTooLarge
+                    | Kafka::PolicyViolation,
+                ) if count > 1 => {
                     self.batch_bytes_max /= 2;
                     continue;
                 }
-                Some(Kafka::TopicAuthorizationFailed) => wire::denied(Operation::Write, Resource::topic(&self.topic)),
+                Some(Kafka::TopicAuthorizationFailed) => {
+                    wire::denied(Operation::Write, Resource::topic(&self.topic))
+                }
                 Some(_) => {
                     let mut errors = response.record_errors.iter();
                     let message = errors.find_map(|error| error.batch_index_error_message.as_ref());
@@ -133,25 +152,44 @@ impl Producer {
         NotAcked { records, error }
     }
 
-    async fn send_to_leader(&mut self, batch: Bytes, place: Place<'_>) -> anyhow::Result<PartitionProduceResponse> {
+    async fn send_to_leader(
+        &mut self,
+        batch: Bytes,
+        place: Place<'_>,
+    ) -> anyhow::Result<PartitionProduceResponse> {
         let mut retry = Retry::every(RETRY_EVERY).within(TIMEOUT);
         loop {
             let found = timeout(TIMEOUT, Box::pin(self.find_leader(place))).await;
-            let (mut cluster, partition, leader) = match found.context("the broker does not respond")? {
-                Ok(found) => found,
-                Err(_) if retry.pause().await => continue,
-                Err(error) => return Err(error),
-            };
+            let (mut cluster, partition, leader) =
+                match found.context("the broker does not respond")? {
+                    Ok(found) => found,
+                    Err(_) if retry.pause().await => continue,
+                    Err(error) => return Err(error),
+                };
             let request = self.request(partition, batch.clone());
-            let asked = cluster.broker(leader).await?.ask_up_to(&request, PRODUCE_MAX);
-            let response = timeout(TIMEOUT, asked).await.context("the broker does not respond");
-            let response = response.flatten().context("the record may or may not be stored")?;
+            let asked = cluster
+                .broker(leader)
+                .await?
+                .ask_up_to(&request, PRODUCE_MAX);
+            let response = timeout(TIMEOUT, asked)
+                .await
+                .context("the broker does not respond");
+            let response = response
+                .flatten()
+                .context("the record may or may not be stored")?;
             self.idle = Some((cluster, Instant::now()));
-            let mut partitions = response.responses.into_iter().flat_map(|topic| topic.partition_responses);
+            let mut partitions = response
+                .responses
+                .into_iter()
+                .flat_map(|topic| topic.partition_responses);
             let response = partitions.next().context("the response is empty")?;
             let has_other_leader = matches!(
                 Code(response.error_code).error(),
-                Some(Kafka::NotLeaderOrFollower | Kafka::LeaderNotAvailable | Kafka::UnknownTopicOrPartition)
+                Some(
+                    Kafka::NotLeaderOrFollower
+                        | Kafka::LeaderNotAvailable
+                        | Kafka::UnknownTopicOrPartition
+                )
             );
             if !(has_other_leader && retry.pause().await) {
                 return Ok(response);
@@ -165,18 +203,26 @@ impl Producer {
             Some((cluster, since)) if since.elapsed() < IDLE_MAX => cluster,
             _ => Cluster::connect(&self.bootstrap).await?,
         };
-        let leaders = cluster.leaders(Some(&BTreeSet::from([self.topic.clone()]))).await?;
+        let leaders = cluster
+            .leaders(Some(&BTreeSet::from([self.topic.clone()])))
+            .await?;
         ensure!(!leaders.is_empty(), "there is no such topic");
         let partition = place(leaders.len());
-        let leader = leaders.iter().find(|(of, leader)| of.partition == partition && **leader >= 0);
+        let leader = leaders
+            .iter()
+            .find(|(of, leader)| of.partition == partition && **leader >= 0);
         let (_, leader) = leader.with_context(|| format!("partition {partition} has no leader"))?;
         cluster.broker(*leader).await?;
         Ok((cluster, partition, *leader))
     }
 
     fn request(&self, partition: i32, batch: Bytes) -> ProduceRequest {
-        let partition = PartitionProduceData::default().with_index(partition).with_records(Some(batch));
-        let topic = TopicProduceData::default().with_name(wire::topic(&self.topic)).with_partition_data(vec![partition]);
+        let partition = PartitionProduceData::default()
+            .with_index(partition)
+            .with_records(Some(batch));
+        let topic = TopicProduceData::default()
+            .with_name(wire::topic(&self.topic))
+            .with_partition_data(vec![partition]);
         ProduceRequest::default()
             .with_acks(-1)
             .with_timeout_ms(TIMEOUT_MS)
@@ -187,10 +233,12 @@ impl Producer {
 
 fn acks(response: &PartitionProduceResponse, count: usize) -> Vec<Ack> {
     let effects = response.unknown_tagged_fields.get(&effect::TAG);
-    let acks = (0..count).zip(response.base_offset..).map(|(index, offset)| Ack {
-        partition: response.index,
-        offset,
-        effect: effects.and_then(|effects| Effect::from_byte(*effects.get(index)?)),
-    });
+    let acks = (0..count)
+        .zip(response.base_offset..)
+        .map(|(index, offset)| Ack {
+            partition: response.index,
+            offset,
+            effect: effects.and_then(|effects| Effect::from_byte(*effects.get(index)?)),
+        });
     acks.collect()
 }

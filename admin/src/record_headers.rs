@@ -27,7 +27,10 @@ pub type Header<'a> = (&'a [u8], Option<&'a [u8]>);
 /// Returns the headers for the forwarded copy of a record. Those that have routed it act once: a consumer that copies them into a delayed record would
 /// get that record back.
 pub fn for_target(record: &BorrowedMessage<'_>) -> Option<OwnedHeaders> {
-    for_copy(record, &[TARGET_TOPIC, SCHEDULER_TARGET_TOPIC, SCHEDULER_TARGET_KEY])
+    for_copy(
+        record,
+        &[TARGET_TOPIC, SCHEDULER_TARGET_TOPIC, SCHEDULER_TARGET_KEY],
+    )
 }
 
 /// Returns the headers for a dead letter, which still says where the record should go.

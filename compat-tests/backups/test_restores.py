@@ -25,7 +25,8 @@ from held_records.test_copies import AFTER, ID, KEY, LATER, copy, held, run, sen
 from share_groups import stored_queue
 from share_groups.test_single_node import as_cluster
 
-FIXTURE = COMPAT_TESTS / "fixtures/v0.3.0-backup"
+# The last one is of the last release.
+FIXTURES = [COMPAT_TESTS / "fixtures" / name for name in ("v0.3.0-backup", "v0.3.0-release-backup")]
 CLEANING = ["log.retention.check.interval.ms=100", "log.cleaner.backoff.ms=100", "log.segment.delete.delay.ms=0"]
 
 
@@ -312,18 +313,19 @@ def test_invalid_settings_are_refused(scratch: Path) -> None:
         assert "sesame" not in offline(Node(scratch / "data", scratch / "log", [f"backup.url={url}"]), "config", "validate", fails=why)
 
 
-def test_the_fixture_is_restored(scratch: Path, settings: list[str]) -> None:
-    """`CHRONOS_WRITE_FIXTURES=1` writes the fixture again."""
-    if os.environ.get("CHRONOS_WRITE_FIXTURES"):
+@pytest.mark.parametrize("fixture", FIXTURES, ids=lambda path: path.name)
+def test_the_fixture_is_restored(scratch: Path, settings: list[str], fixture: Path) -> None:
+    """`CHRONOS_WRITE_FIXTURES=1` writes the last fixture again."""
+    if os.environ.get("CHRONOS_WRITE_FIXTURES") and fixture == FIXTURES[-1]:
         with new_node(scratch, [*settings, "log.retention.ms=-1"]) as node:
             send(node, "t", {"old": {}})
             back_up(node)
             stored_queue.write(as_cluster(node))
             send(node, "t", {"held": {AFTER: "3000d"}})
             back_up(node)
-        shutil.rmtree(FIXTURE, ignore_errors=True)
-        shutil.copytree(scratch / "backup", FIXTURE)
-    with restored(scratch, CLEANING, FIXTURE, "--drill") as node:
+        shutil.rmtree(fixture, ignore_errors=True)
+        shutil.copytree(scratch / "backup", fixture)
+    with restored(scratch, CLEANING, fixture, "--drill") as node:
         assert (values(node, "t"), [value for value, _ in held(node, "t")]) == (["old"], ["held"])
         assert ctl(node, "config", "get", "log.retention.ms")[0]["value"] == "-1"
         ctl(node, "cluster", "resume-deliveries")

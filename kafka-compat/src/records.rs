@@ -9,10 +9,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use memchr::memmem;
-use storage::{batch::{
-    ATTR_FIRE, ATTR_HIDDEN, ATTR_LOG_APPEND_TIME, BatchError, BatchHeader, BatchView, HEADER_LEN,
-    build_batch, seal_header,
-}, units::DueTime};
+use storage::{
+    batch::{
+        ATTR_FIRE, ATTR_HIDDEN, ATTR_LOG_APPEND_TIME, BatchError, BatchHeader, BatchView,
+        HEADER_LEN, build_batch, seal_header,
+    },
+    units::DueTime,
+};
 
 use crate::{
     compress::{self, Codec, PLAIN_BYTES_MAX},

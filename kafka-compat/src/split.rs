@@ -300,7 +300,11 @@ impl<'a> Split<'a> {
 
     fn note_placement(&mut self, record: &RecordRef<'_>) {
         if let Some(of_topic) = &self.rules.schedules {
-            (self.held.report).add_placement(record.key(), of_topic.partition, of_topic.partition_count);
+            (self.held.report).add_placement(
+                record.key(),
+                of_topic.partition,
+                of_topic.partition_count,
+            );
         }
     }
 

@@ -71,7 +71,7 @@ impl Zones {
         self.stored_rule(text, zone)
     }
 
-    /// Parses the rule of a held record. Release 0.2.0 has stored rules like `0 /5 * * * ?`, and their schedules continue.
+    /// Parses the rule of a held record. Release 0.2.0 has stored rules like `* /5 * * * ?`, and their schedules continue.
     pub fn stored_rule(&self, text: &str, zone: Option<&str>) -> Result<Arc<Rule>, String> {
         if text.len() > TEXT_LEN_MAX {
             return Err(format!("has {} bytes; allowed: {TEXT_LEN_MAX}", text.len()));

@@ -179,7 +179,10 @@ fn a_stray_space_beside_any_operator_is_refused() {
             }
         }
     }
-    Zones::bundled().stored_rule("0 /5 * * * ?", None).unwrap();
+    Zones::bundled().stored_rule("* /5 * * * ?", None).unwrap();
+    // Quartz reads these as `0/5`.
+    parse("0 /5 * * * ?").unwrap();
+    parse("/5 * * * *").unwrap();
 }
 
 /// Returns the deliveries of an hourly schedule after an outage from 09:30 to 13:20, and the due time that is held then.

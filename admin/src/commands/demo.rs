@@ -4,10 +4,7 @@ use std::{process::ExitCode, time::Duration};
 
 use anyhow::Context;
 use output::Format;
-use rdkafka::{
-    Message, Offset,
-    error::KafkaError,
-};
+use rdkafka::{Message, Offset, error::KafkaError};
 use serde::Serialize;
 
 use crate::{
@@ -48,7 +45,10 @@ pub(super) async fn run(
     );
 
     let due = time::now_ms() + DELAY_MS;
-    let time = (DELIVER_AT.as_bytes().into(), Some(due.to_string().into_bytes().into()));
+    let time = (
+        DELIVER_AT.as_bytes().into(),
+        Some(due.to_string().into_bytes().into()),
+    );
     let held = send(&mut producer, "a record for later", vec![time]).await?;
     output::note(
         format,
@@ -106,7 +106,11 @@ pub(super) async fn run(
 }
 
 /// Sends a record to partition 0.
-async fn send(producer: &mut Producer, value: &str, headers: Vec<Header<'_>>) -> anyhow::Result<Ack> {
+async fn send(
+    producer: &mut Producer,
+    value: &str,
+    headers: Vec<Header<'_>>,
+) -> anyhow::Result<Ack> {
     let record = Record {
         key: None,
         value: Some(value.as_bytes()),
@@ -114,5 +118,7 @@ async fn send(producer: &mut Producer, value: &str, headers: Vec<Header<'_>>) ->
         headers,
     };
     let acks = producer.send(&[record], &|_| 0).await;
-    acks.map_err(|failure| failure.error)?.pop().context("the response is empty")
+    acks.map_err(|failure| failure.error)?
+        .pop()
+        .context("the response is empty")
 }

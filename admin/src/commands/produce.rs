@@ -101,7 +101,8 @@ fn header(text: OsString) -> Result<(String, Vec<u8>), String> {
 
 fn partitioner(name: &str) -> Result<Partitioner, String> {
     let mut all = Partitioner::ALL.into_iter();
-    all.find(|partitioner| partitioner.name() == name).ok_or_else(|| "is not known".to_owned())
+    all.find(|partitioner| partitioner.name() == name)
+        .ok_or_else(|| "is not known".to_owned())
 }
 
 /// Sends records that have the key and the headers of the options.
@@ -112,20 +113,30 @@ struct Sender<'a> {
     format: Format,
 }
 
-pub(super) async fn run(bootstrap: &Endpoint, format: Format, mut args: ProduceArgs) -> anyhow::Result<ExitCode> {
+pub(super) async fn run(
+    bootstrap: &Endpoint,
+    format: Format,
+    mut args: ProduceArgs,
+) -> anyhow::Result<ExitCode> {
     let mut producer = Producer::open(bootstrap, &args.topic, args.partition).await?;
     let has_key_option = args.schedule_key.is_some();
     add_options_as_headers(&mut args);
-    let cancels_by_key = last_header(&args, CANCEL).is_some_and(|what| what.eq_ignore_ascii_case(b"key"));
+    let cancels_by_key =
+        last_header(&args, CANCEL).is_some_and(|what| what.eq_ignore_ascii_case(b"key"));
     let needs_java = has_key_option
         || cancels_by_key
         || last_header(&args, REPEAT).is_some()
         || producer.setting(PARTITIONER).await.as_deref() == Some(Partitioner::Java.name());
     if needs_java || args.partitioner.is_some() {
-        let schedule_key = last_header(&args, SCHEDULE_KEY).map(|key| OsString::from_vec(key.to_vec()));
+        let schedule_key =
+            last_header(&args, SCHEDULE_KEY).map(|key| OsString::from_vec(key.to_vec()));
         args.key = args.key.or(schedule_key);
     }
-    let default = if needs_java { Partitioner::Java } else { Partitioner::Librdkafka };
+    let default = if needs_java {
+        Partitioner::Java
+    } else {
+        Partitioner::Librdkafka
+    };
     let mut sender = Sender {
         producer,
         args: &args,
@@ -146,7 +157,8 @@ impl<'a> Sender<'a> {
         'a: 'v,
     {
         let headers = self.args.header.iter();
-        let headers = headers.map(|(name, value)| (name.as_bytes().into(), Some(value.as_slice().into())));
+        let headers =
+            headers.map(|(name, value)| (name.as_bytes().into(), Some(value.as_slice().into())));
         Record {
             key: self.args.key.as_deref().map(OsStrExt::as_bytes),
             value: Some(value),
@@ -169,7 +181,8 @@ impl<'a> Sender<'a> {
     }
 
     fn print(&self, acks: &[Ack]) -> anyhow::Result<()> {
-        acks.iter().try_for_each(|ack| report::print(self.format, self.args, *ack))
+        acks.iter()
+            .try_for_each(|ack| report::print(self.format, self.args, *ack))
     }
 
     async fn send_one(&mut self, value: &[u8]) -> anyhow::Result<()> {
@@ -193,12 +206,15 @@ impl<'a> Sender<'a> {
             let records: Vec<_> = records.collect();
             let mut left = records.as_slice();
             while !left.is_empty() {
-                let acks = self.send(left).await.map_err(|NotAcked { records, error }| {
-                    error.context(match records {
-                        1 => format!("line {number}"),
-                        _ => format!("lines {number} to {}", number + records - 1),
-                    })
-                })?;
+                let acks = self
+                    .send(left)
+                    .await
+                    .map_err(|NotAcked { records, error }| {
+                        error.context(match records {
+                            1 => format!("line {number}"),
+                            _ => format!("lines {number} to {}", number + records - 1),
+                        })
+                    })?;
                 self.print(&acks)?;
                 number += acks.len();
                 left = left.get(acks.len()..).unwrap_or_default();

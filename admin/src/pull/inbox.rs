@@ -226,7 +226,11 @@ impl Inbox {
 
     /// Returns the ends of partitions, behind the records of open transactions.
     pub(super) fn ends(&self, partitions: &[i32]) -> anyhow::Result<BTreeMap<i32, i64>> {
-        Ok(offsets(&self.offsets_at(&self.client, partitions, LATEST)?))
+        Ok(offsets(&self.offsets_at(
+            &self.client,
+            partitions,
+            LATEST,
+        )?))
     }
 
     /// Returns the offset of each partition at a time of ListOffsets, and its current leader epoch. No offset is behind an open transaction.

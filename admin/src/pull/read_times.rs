@@ -28,7 +28,10 @@ impl NodeTime {
     /// Returns a time that has passed on the node at a later instant.
     fn advanced_to(self, at: Instant) -> Self {
         let passed = i64::try_from(at.duration_since(self.at).as_millis()).unwrap_or(0);
-        Self { ms: self.ms + passed, at }
+        Self {
+            ms: self.ms + passed,
+            at,
+        }
     }
 }
 
@@ -66,20 +69,32 @@ impl ReadTimes {
     /// Returns how long the worker may wait for a record.
     pub(super) fn poll_timeout(&self, now: Instant) -> Duration {
         let next = self.asked_at.map_or(now, |at| at + ASK_EVERY);
-        let has_goal = self.partitions.iter().any(|partition| partition.goal.is_some());
-        next.duration_since(now).min(if has_goal { POLL_FOR_GOAL } else { ASK_EVERY })
+        let has_goal = self
+            .partitions
+            .iter()
+            .any(|partition| partition.goal.is_some());
+        next.duration_since(now)
+            .min(if has_goal { POLL_FOR_GOAL } else { ASK_EVERY })
     }
 
     /// Returns the partitions that need a new goal, if it is time to ask for their ends.
     pub(super) fn without_goal(&self, cursors: &[Cursor], now: Instant) -> Option<Vec<i32>> {
-        let is_due = self.asked_at.is_none_or(|at| now.duration_since(at) >= ASK_EVERY);
+        let is_due = self
+            .asked_at
+            .is_none_or(|at| now.duration_since(at) >= ASK_EVERY);
         let all = (0..).zip(self.partitions.iter().zip(cursors));
-        let wanted = all.filter(|(_, (partition, cursor))| partition.goal.is_none() && cursor.bounds.is_some());
+        let wanted = all
+            .filter(|(_, (partition, cursor))| partition.goal.is_none() && cursor.bounds.is_some());
         is_due.then(|| wanted.map(|(index, _)| index).collect())
     }
 
     /// Takes the ends that the inbox has returned for a request at `asked_at`.
-    pub(super) fn set_goals(&mut self, ends: impl IntoIterator<Item = (i32, i64)>, asked_at: Instant, now: Instant) {
+    pub(super) fn set_goals(
+        &mut self,
+        ends: impl IntoIterator<Item = (i32, i64)>,
+        asked_at: Instant,
+        now: Instant,
+    ) {
         let time = self.node_time.advanced_to(asked_at);
         for (index, end) in ends {
             let index = usize::try_from(index).ok();
@@ -95,7 +110,8 @@ impl ReadTimes {
         let all = (0..).zip(self.partitions.iter_mut().zip(cursors));
         let reached = all.filter_map(|(index, (partition, cursor))| {
             let leader_epoch = cursor.own_epoch?;
-            let goal = (partition.goal).take_if(|goal| cursor.has_reached(goal.end) || cursor.is_at_limit)?;
+            let goal = (partition.goal)
+                .take_if(|goal| cursor.has_reached(goal.end) || cursor.is_at_limit)?;
             partition.read_up_to = Some(goal.time.at);
             Some(pb::InboxRead {
                 partition: index,
@@ -126,10 +142,18 @@ mod tests {
             cursor.own_epoch = Some(7);
             cursor.assign().unwrap();
         }
-        let mut times = ReadTimes::new(2, NodeTime { ms: 5_000, at: start });
+        let mut times = ReadTimes::new(
+            2,
+            NodeTime {
+                ms: 5_000,
+                at: start,
+            },
+        );
         let read = |times: &mut ReadTimes, cursors: &[Cursor]| -> Vec<_> {
             let reached = times.take_reached(cursors).into_iter();
-            reached.map(|read| (read.partition, read.leader_epoch, read.time_ms)).collect()
+            reached
+                .map(|read| (read.partition, read.leader_epoch, read.time_ms))
+                .collect()
         };
         let asked_at = start + Duration::from_millis(30);
         assert_eq!(times.without_goal(&cursors, asked_at), Some(vec![0, 1]));

@@ -10,10 +10,13 @@ use common::{
 use proto::admin::v1 as pb;
 
 use super::state::{Origin, State};
-use crate::{batch::Record, record_headers::{
-    APPLIED, CANCEL, COPIED_ID, DELIVER_AFTER, DELIVER_AT, MESSAGE_ID, PULLED_FROM, REPEAT,
-    SCHEDULE_KEY, SCHEDULER_EPOCH,
-}};
+use crate::{
+    batch::Record,
+    record_headers::{
+        APPLIED, CANCEL, COPIED_ID, DELIVER_AFTER, DELIVER_AT, MESSAGE_ID, PULLED_FROM, REPEAT,
+        SCHEDULE_KEY, SCHEDULER_EPOCH,
+    },
+};
 
 const ID_PREFIX: &str = "pull/";
 

@@ -359,7 +359,8 @@ impl<'a> Session<'a> {
             caught_up,
             paused,
             dead_letters: self.state.dead_letters,
-            reads_late: (self.read_times.as_ref()).is_some_and(|times| times.is_late(Instant::now())),
+            reads_late: (self.read_times.as_ref())
+                .is_some_and(|times| times.is_late(Instant::now())),
         });
         worker.set_problem(None);
     }

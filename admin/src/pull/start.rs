@@ -164,7 +164,8 @@ pub(super) async fn prepare(
             .map(|(index, bounds)| (index, bounds.end))
             .collect();
         state.start = pull.start.unwrap_or(LATEST);
-        state.delivers_before = (pull.overdue() == pb::OverdueAction::Deliver).then_some(state.job_created_ms);
+        state.delivers_before =
+            (pull.overdue() == pb::OverdueAction::Deliver).then_some(state.job_created_ms);
         state.drops_before =
             (pull.overdue() == pb::OverdueAction::Drop).then_some(state.job_created_ms);
     } else if !is_same_inbox {

@@ -391,7 +391,10 @@ impl Transfer<'_, '_> {
                     ));
                     queue.ack(cursor, 1, None);
                 }
-                Outcome::Refused(_, cause) | Outcome::Blocked(cause) | Outcome::AtLimit(cause) | Outcome::Unknown(cause) => {
+                Outcome::Refused(_, cause)
+                | Outcome::Blocked(cause)
+                | Outcome::AtLimit(cause)
+                | Outcome::Unknown(cause) => {
                     queue.settle(
                         cursor,
                         Outcome::Blocked(format!(

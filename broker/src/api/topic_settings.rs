@@ -13,10 +13,17 @@ pub(crate) fn describe_topic(broker: &Broker, topic: &Topic) -> Vec<ConfigEntry>
     // These defaults depend on the topic. As values of its own, tools would copy them to other clusters, or remove them.
     let forgets_ended = !(topic.remembers_ended() && broker.metadata.image().has_copy_level());
     for (name, applies, value) in [
-        (topic_config::COPIED_HEADERS, topic.header_rules().obeys_copies, "obey"),
+        (
+            topic_config::COPIED_HEADERS,
+            topic.header_rules().obeys_copies,
+            "obey",
+        ),
         (topic_config::ENDED_SCHEDULES, forgets_ended, "forget"),
     ] {
-        if let Some(entry) = entries.iter_mut().find(|entry| applies && entry.name == name) {
+        if let Some(entry) = entries
+            .iter_mut()
+            .find(|entry| applies && entry.name == name)
+        {
             entry.value = Some(value.to_owned());
         }
     }

@@ -66,7 +66,7 @@ mod tests {
         };
         let topic = Topic {
             forgot_ended: None,
- grown_ms: None,
+            grown_ms: None,
             level: peers::level::Level::FIRST,
             name: "t".into(),
             id: TopicId::from_u128(1),

@@ -150,12 +150,15 @@ pub fn problems(broker: &Broker) -> Vec<Problem> {
     for partition in broker.registry.online() {
         if let Some(late_ms) = late(&partition, now_ms) {
             let name = format!("{}-{}", partition.topic, partition.key.index);
-            let cause = if partition.deliverable_up_to().0 < now_ms.0 - late_ms {
+            let cause = if partition.inbox_wait().deliverable_up_to().0 < now_ms.0 - late_ms {
                 ", and waits until the pull job has read its inbox; see chronosctl pull status"
             } else {
                 ""
             };
-            let why = format!("a held record has been due for {} s{cause}", late_ms / 1_000);
+            let why = format!(
+                "a held record has been due for {} s{cause}",
+                late_ms / 1_000
+            );
             found.push(problem(Reason::Overdue, name, why));
         }
     }

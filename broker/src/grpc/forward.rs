@@ -215,15 +215,24 @@ impl pb::pull_service_server::PullService for Service {
         let topic = broker.forward_jobs.pulled_topic(&request.job_id);
         let topic = topic.map_err(|error| to_status(&error))?;
         for read in &request.partitions {
-            let key = topic.as_ref().map(|topic| PartitionKey { topic: topic.id, index: read.partition });
+            let key = topic.as_ref().map(|topic| PartitionKey {
+                topic: topic.id,
+                index: read.partition,
+            });
             if let Some(Slot::Online(partition)) = key.and_then(|key| broker.registry.get(key))
                 && partition.leader_epoch().0 == read.leader_epoch
-                && partition.note_inbox_read(&request.job_id, created_ms, TimestampMs(read.time_ms))
+                && partition.inbox_wait().note_read(
+                    &request.job_id,
+                    created_ms,
+                    TimestampMs(read.time_ms),
+                )
             {
                 broker.fire.watch(&partition);
             }
         }
-        Ok(Response::new(pb::ReportInboxReadResponse { time_ms: broker.now().0 }))
+        Ok(Response::new(pb::ReportInboxReadResponse {
+            time_ms: broker.now().0,
+        }))
     }
 }
 

@@ -7,8 +7,8 @@ use data_plane::{
     api::{self, error_code::Kafka},
 };
 use kafka_compat::{
-    protocol::messages::produce_response::PartitionProduceResponse,
-    record_headers::SCHEDULE_KEY, records::HeldBatch,
+    protocol::messages::produce_response::PartitionProduceResponse, record_headers::SCHEDULE_KEY,
+    records::HeldBatch,
 };
 use metadata::Topic;
 use proto::{admin::v1 as pb, time::timestamp};

@@ -137,10 +137,19 @@ async fn keep_ended_rule(metadata: &Metadata, data_dir: &DataDir) {
     let remembered = image.restore.is_some()
         || (image.topics.values()).any(|topic| topic.level >= Level::COPIED_HEADERS)
         || KeyIndex::has_counted_syncs(data_dir);
-    match (metadata.propose(Command::KeepEndedRule { forgot: !remembered })).await {
-        Ok(_) => info!(remembered, "topics of earlier releases keep their rule for ended schedules; chronos.schedule.ended changes it"),
+    match (metadata.propose(Command::KeepEndedRule {
+        forgot: !remembered,
+    }))
+    .await
+    {
+        Ok(_) => info!(
+            remembered,
+            "topics of earlier releases keep their rule for ended schedules; chronos.schedule.ended changes it"
+        ),
         // A start must work on a full disk.
-        Err(error) => warn!(%error, "cannot store the rule for ended schedules; topics of earlier releases remember them"),
+        Err(error) => {
+            warn!(%error, "cannot store the rule for ended schedules; topics of earlier releases remember them");
+        }
     }
 }
 

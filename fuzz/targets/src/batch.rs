@@ -27,9 +27,11 @@ pub fn run(data: &[u8]) {
         arrival: Arrival::at(NOW_MS),
         max_delay_ms: 366 * 86_400_000,
         has_cancel_level: true,
- held_overdue: records::HeldOverdue::default(),
+        held_overdue: records::HeldOverdue::default(),
         is_upgraded: true,
-        schedules: Some(records::ScheduleRules::of_only_partition(recurrence::Zones::bundled())),
+        schedules: Some(records::ScheduleRules::of_only_partition(
+            recurrence::Zones::bundled(),
+        )),
         log_append_time: false,
         timestamp_before_max_ms: i64::MAX,
         timestamp_after_max_ms: i64::MAX,

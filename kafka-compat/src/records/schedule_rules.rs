@@ -52,7 +52,10 @@ impl ScheduleRules {
         let Some(key) = record_key else {
             return Some(Misplaced::NoKey);
         };
-        let (sent, expected) = (self.partition, Partitioner::Java.partition(key, self.partition_count));
+        let (sent, expected) = (
+            self.partition,
+            Partitioner::Java.partition(key, self.partition_count),
+        );
         (sent != expected).then_some(Misplaced::Elsewhere { sent, expected })
     }
 }

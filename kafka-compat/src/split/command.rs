@@ -65,13 +65,18 @@ pub(super) fn of<'a>(
 
 /// Fails if the topic requires Java's partitioner, and a record with a schedule key is in another partition.
 fn check_partition(record: &RecordRef<'_>, rules: &RecordRules) -> Result<(), HeaderRefused> {
-    let checking = (rules.schedules.as_ref()).filter(|of_topic| of_topic.checked == CheckedKeys::All);
+    let checking =
+        (rules.schedules.as_ref()).filter(|of_topic| of_topic.checked == CheckedKeys::All);
     let why = match checking.and_then(|of_topic| of_topic.misplaced(record.key())) {
         None => return Ok(()),
-        Some(Misplaced::NoKey) => "needs a record key, because the topic has chronos.schedule.partitioner=java".to_owned(),
+        Some(Misplaced::NoKey) => {
+            "needs a record key, because the topic has chronos.schedule.partitioner=java".to_owned()
+        }
         Some(Misplaced::Elsewhere { sent, expected }) => format!(
             "was sent to partition {sent}, but its record key belongs to partition {expected}; the topic has chronos.schedule.partitioner=java (librdkafka: partitioner=murmur2_random)"
         ),
     };
-    Err(HeaderRefused::Malformed(format!("header {SCHEDULE_KEY} {why}")))
+    Err(HeaderRefused::Malformed(format!(
+        "header {SCHEDULE_KEY} {why}"
+    )))
 }

@@ -7,7 +7,7 @@ use crate::{
         APPLIED, Arrival, CANCEL, DELIVER_AFTER, DELIVER_AT, DELIVER_BY, DELIVER_SPREAD,
         HeaderRules, MESSAGE_ID, MISSED, OCCURRENCE_OF, REPEAT, REPEAT_UNTIL, SET_ASIDE,
     },
-    records::{Checked, check_produce, decode, leave_out},
+    records::{Checked, CheckedKeys, HeldOverdue, ScheduleRules, check_produce, decode, leave_out},
 };
 
 const NOW_MS: i64 = 1_800_000_000_000;
@@ -24,9 +24,11 @@ fn rules() -> RecordRules {
         arrival: Arrival::at(NOW_MS),
         max_delay_ms: 366 * 86_400_000,
         has_cancel_level: true,
- held_overdue: crate::records::HeldOverdue::default(),
+        held_overdue: HeldOverdue::default(),
         is_upgraded: true,
-        schedules: Some(crate::records::ScheduleRules::of_only_partition(recurrence::Zones::bundled())),
+        schedules: Some(ScheduleRules::of_only_partition(
+            recurrence::Zones::bundled(),
+        )),
         log_append_time: false,
         timestamp_before_max_ms: i64::MAX,
         timestamp_after_max_ms: i64::MAX,
@@ -361,10 +363,6 @@ fn a_record_with_an_invalid_header_is_refused_or_set_aside() {
         (hourly(("chronos_tz", "UTC")), "chronos-repeat-zone"),
         (hourly((MISSED, "all")), "-missed"),
         (
-            vec![("chronos-cron", "0 9 * * *"), (SCHEDULE_KEY, "k")],
-            "mean chronos-repeat?",
-        ),
-        (
             vec![("chronos-delivery-at", SOON)],
             "mean chronos-deliver-at?",
         ),
@@ -395,10 +393,7 @@ fn a_record_with_an_invalid_header_is_refused_or_set_aside() {
         // Nothing of it acts when it is delivered, or when a consumer copies it then.
         let parsed = ChronosHeaders::of(&held.headers);
         assert!(!parsed.has_time() && !parsed.repeats() && parsed.schedule_key() == Ok(None));
-        assert_eq!(
-            parsed.check_names(Some(&recurrence::Zones::bundled())),
-            Ok(())
-        );
+        assert_eq!(parsed.check_names(), Ok(()));
     }
 }
 
@@ -416,6 +411,12 @@ fn names_and_times_that_mean_nothing_else_are_accepted() {
         hourly((OCCURRENCE_OF, "k")),
         hourly((DELIVER_AT, "946684800000")),
         hourly((REPEAT_UNTIL, "253402300799000")),
+        hourly(("chronos-tenant", "ann")),
+        vec![(CANCEL, "7"), ("chronos-cancel-reason", "paid")],
+        // Each of these is "never" in some program.
+        hourly((REPEAT_UNTIL, "32503680000000")),
+        hourly((REPEAT_UNTIL, "9007199254740991")),
+        vec![(DELIVER_BY, "9999999999999999")],
         vec![(DELIVER_BY, "9223372036854775807")],
     ] {
         assert_eq!(accepted(&right).batch.header.records_count, 1);
@@ -433,5 +434,134 @@ fn quotation_marks_are_no_part_of_a_schedule_key() {
         assert_eq!(checked.held.as_ref().unwrap().keys, [expected]);
         let held = hold_frame(&checked).record(0).unwrap();
         assert_eq!(value_of(&held, SCHEDULE_KEY).unwrap(), expected);
+    }
+}
+
+#[test]
+fn an_overdue_record_keeps_its_time_and_loses_its_other_commands() {
+    let overdue = headers(&[
+        (DELIVER_AT, PAST),
+        (SCHEDULE_KEY, "k"),
+        (DELIVER_SPREAD, "1"),
+        (DELIVER_BY, SOON),
+        ("trace", "t"),
+    ]);
+    let names = |has_cancel_level| -> Vec<_> {
+        let rules = RecordRules {
+            has_cancel_level,
+            ..rules()
+        };
+        let checked = check_produce(Some(batch(std::slice::from_ref(&overdue))), &rules).unwrap();
+        assert_eq!(checked.held.as_ref().unwrap().keys, ["k"]);
+        let stored = visible(&checked).remove(0);
+        let sent = overdue.iter().map(|(name, _)| *name);
+        sent.filter(|name| value_of(&stored, name).is_some())
+            .collect()
+    };
+    assert_eq!(names(true), [DELIVER_AT, "trace"]);
+    assert_eq!(names(false).len(), overdue.len());
+}
+
+#[test]
+fn an_overdue_record_is_held_only_at_the_given_times_and_never_in_a_transaction() {
+    let past = DueTime(PAST.parse().unwrap());
+    let is_held = |from, unfired: &[DueTime], attributes| {
+        let rules = RecordRules {
+            held_overdue: HeldOverdue {
+                from,
+                unfired: unfired.to_vec(),
+            },
+            ..rules()
+        };
+        let sent = BatchView::parse(batch(&[headers(&[(DELIVER_AT, PAST)])])).unwrap();
+        let header = BatchHeader {
+            attributes,
+            producer_id: 1,
+            producer_epoch: 0,
+            base_sequence: 0,
+            ..sent.header
+        };
+        let checked =
+            check_produce(Some(build_batch(header, &sent.bytes[HEADER_LEN..])), &rules).unwrap();
+        visible(&checked).is_empty()
+    };
+    let later = DueTime(past.0 + 1);
+    assert!(is_held(None, &[past], 0) && is_held(Some(past), &[], 0));
+    assert!(!is_held(Some(later), &[later], 0));
+    assert!(!is_held(
+        Some(past),
+        &[past],
+        storage::batch::ATTR_TRANSACTIONAL
+    ));
+}
+
+#[test]
+fn each_record_has_its_effect() {
+    let cancel = [(CANCEL, "key"), (SCHEDULE_KEY, "a")];
+    let (records, effects): (Vec<_>, Vec<_>) = [
+        (headers(&[]), Effect::Delivered),
+        (headers(&[(DELIVER_AT, PAST)]), Effect::Delivered),
+        (keyed("a", "1", Some("1h")), Effect::Replaced),
+        (keyed("b", "2", Some("1h")), Effect::Held),
+        (headers(&cancel), Effect::Cancelled),
+        (headers(&cancel), Effect::NotFound),
+        (headers(&[(DELIVER_BY, PAST)]), Effect::Dropped),
+        (headers(&[(DELIVER_AT, "soon")]), Effect::SetAside),
+    ]
+    .into_iter()
+    .unzip();
+    let of_topic = HeaderRules {
+        sets_aside: true,
+        ..HeaderRules::default()
+    };
+    assert_eq!(
+        produce(&records, of_topic)
+            .unwrap()
+            .held
+            .unwrap()
+            .report
+            .effects,
+        effects
+    );
+}
+
+#[test]
+fn only_the_setting_refuses_keyed_commands_outside_the_partition_of_java() {
+    let is_accepted = |checked, record: &[(&'static str, &str)]| {
+        let of_topic = ScheduleRules {
+            partition_count: 2,
+            checked,
+            ..ScheduleRules::of_only_partition(recurrence::Zones::bundled())
+        };
+        let rules = RecordRules {
+            schedules: Some(of_topic),
+            ..rules()
+        };
+        // A record without a key belongs to no partition.
+        check_produce(Some(batch(&[headers(record)])), &rules).is_ok()
+    };
+    for (record, expected) in [
+        (
+            &[(SCHEDULE_KEY, "k"), (REPEAT, "@hourly")][..],
+            [true, false, false],
+        ),
+        (
+            &[(SCHEDULE_KEY, "k"), (DELIVER_AFTER, "1h")],
+            [true, true, false],
+        ),
+        (&[(SCHEDULE_KEY, "k"), (CANCEL, "key")], [true, true, false]),
+        (&[(CANCEL, "7")], [true; 3]),
+        (&[(DELIVER_AFTER, "1h")], [true; 3]),
+    ] {
+        let all = [
+            CheckedKeys::None,
+            CheckedKeys::OfSchedules,
+            CheckedKeys::All,
+        ];
+        assert_eq!(
+            all.map(|checked| is_accepted(checked, record)),
+            expected,
+            "{record:?}"
+        );
     }
 }

@@ -78,7 +78,9 @@ impl<'a> VisibleRecords<'a> {
         self.leave_out(at);
         self.headers.clear();
         let mut count = if sent.has_reserved || shortened.is_some() {
-            let is_lost = |name: &[u8]| shortened.is_some() && ONLY_WHILE_HELD.iter().any(|lost| lost.as_bytes() == name);
+            let is_lost = |name: &[u8]| {
+                shortened.is_some() && ONLY_WHILE_HELD.iter().any(|lost| lost.as_bytes() == name)
+            };
             let keeps = |name: &[u8]| name != APPLIED.as_bytes() && !is_lost(name);
             super::copy_headers(record, keeps, &mut self.headers)?
         } else {

@@ -114,7 +114,12 @@ impl Manifest {
             VERSION_WITH_BOOKKEEPING if b.remaining() >= 20 => (b.get_u64(), b.get_u64()),
             _ => return None,
         };
-        if pending.max(pending_bytes).max(bookkeeping.0).max(bookkeeping.1) > COUNT_MAX {
+        if pending
+            .max(pending_bytes)
+            .max(bookkeeping.0)
+            .max(bookkeeping.1)
+            > COUNT_MAX
+        {
             return None;
         }
         let moved = b.get_u32() as usize;

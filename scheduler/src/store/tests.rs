@@ -375,7 +375,9 @@ fn timers_of_ended_schedules_are_counted_apart_also_after_a_checkpoint() {
     let opened = TimerStore::open(options(&disk), Offset(9));
     let (mut store, _) = opened.unwrap().unwrap();
     assert_eq!((store.len(), store.bookkeeping()), (3, (2, 6)));
-    let counts = store.snapshot().histogram_without_bookkeeping(&[DueTime(NOW)]);
+    let counts = store
+        .snapshot()
+        .histogram_without_bookkeeping(&[DueTime(NOW)]);
     assert_eq!(counts.unwrap(), [0, 1]);
 }
 

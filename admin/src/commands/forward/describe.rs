@@ -4,7 +4,6 @@ use output::Format;
 use proto::admin::v1 as pb;
 use serde::Serialize;
 
-use super::pull_options;
 use crate::time::{duration_ms, spoken};
 
 /// The columns of a table.
@@ -57,7 +56,11 @@ struct PartitionRow {
 }
 
 /// Prints a table of jobs, and a sentence for each problem.
-pub(super) fn jobs(format: Format, jobs: &[pb::ForwardJob], of_topics: &[pb::HealthProblem]) -> anyhow::Result<()> {
+pub(super) fn jobs(
+    format: Format,
+    jobs: &[pb::ForwardJob],
+    of_topics: &[pb::HealthProblem],
+) -> anyhow::Result<()> {
     if !format.is_for_people() {
         let described = jobs.iter().map(|job| with_warnings(job, of_topics));
         return output::rows(format, &described.collect::<Vec<_>>());
@@ -75,7 +78,11 @@ pub(super) fn jobs(format: Format, jobs: &[pb::ForwardJob], of_topics: &[pb::Hea
 }
 
 /// Prints a job and its partitions.
-pub(super) fn job(format: Format, job: &pb::ForwardJob, of_topics: &[pb::HealthProblem]) -> anyhow::Result<()> {
+pub(super) fn job(
+    format: Format,
+    job: &pb::ForwardJob,
+    of_topics: &[pb::HealthProblem],
+) -> anyhow::Result<()> {
     if !format.is_for_people() {
         return output::rows(format, &[with_warnings(job, of_topics)]);
     }
@@ -97,6 +104,10 @@ pub(super) fn job(format: Format, job: &pb::ForwardJob, of_topics: &[pb::HealthP
     Ok(())
 }
 
+pub(super) fn pull_options(job: &pb::ForwardJob) -> Option<&pb::PullOptions> {
+    job.options.as_ref()?.pull.as_ref()
+}
+
 fn with_warnings(job: &pb::ForwardJob, of_topics: &[pb::HealthProblem]) -> Described {
     Described {
         warnings: warnings(job, of_topics),
@@ -111,16 +122,24 @@ fn warnings(job: &pb::ForwardJob, of_topics: &[pb::HealthProblem]) -> Vec<String
     };
     let topic = &options.topic;
     let of_wait = if job.deliveries_wait {
-        Some(format!("deliveries of {topic} wait until the inbox is read; `chronosctl pull stop` would end that"))
+        Some(format!(
+            "deliveries of {topic} wait until the inbox is read; `chronosctl pull stop` would end that"
+        ))
     } else {
         (!options.wait_for_inbox()).then(|| {
             "a record can be delivered while its cancel is unread; to prevent that, repeat `pull start` with --replace --wait-for-inbox, or set pull.wait.for.inbox=true".to_owned()
         })
     };
     let of_topic = of_topics.iter().filter(|problem| problem.subject == *topic);
-    let of_topic = of_topic.map(|problem| format!("{} (the producers of the inbox have the client id 'chronosctl' here)", problem.message));
+    let of_topic = of_topic.map(|problem| {
+        format!(
+            "{} (the producers of the inbox have the client id 'chronosctl' here)",
+            problem.message
+        )
+    });
     let all = of_wait.into_iter().chain(of_topic);
-    all.map(|warning| format!("job {}: {warning}", job.job_id)).collect()
+    all.map(|warning| format!("job {}: {warning}", job.job_id))
+        .collect()
 }
 
 fn dead_letters(job: &pb::ForwardJob) -> Option<String> {

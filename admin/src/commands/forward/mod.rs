@@ -13,6 +13,7 @@ use clap::Subcommand;
 use output::Format;
 use proto::admin::v1::{self as pb, forward_service_client::ForwardServiceClient};
 
+use self::describe::pull_options;
 pub use self::{run::RunArgs, start::StartArgs};
 use crate::{
     endpoint::Endpoint,
@@ -116,10 +117,6 @@ impl Direction {
         );
         Ok(job)
     }
-}
-
-fn pull_options(job: &pb::ForwardJob) -> Option<&pb::PullOptions> {
-    job.options.as_ref()?.pull.as_ref()
 }
 
 async fn client(admin: &Endpoint) -> anyhow::Result<Client> {

@@ -225,7 +225,9 @@ pub(in crate::commands) async fn run(
 async fn misplaced_keys(target: &Target) -> Vec<pb::HealthProblem> {
     let check = async {
         let channel = grpc::connect(&target.admin().await.ok()?, Some(HEALTH_TIMEOUT)).await;
-        let health = ClusterServiceClient::new(channel.ok()?).get_health(pb::GetHealthRequest {}).await;
+        let health = ClusterServiceClient::new(channel.ok()?)
+            .get_health(pb::GetHealthRequest {})
+            .await;
         Some(health.ok()?.into_inner().problems)
     };
     let mut problems = Box::pin(check).await.unwrap_or_default();
@@ -297,7 +299,11 @@ async fn start(
         .unwrap_or_else(|| "its worker has not reported yet; see the log of the node".into());
     if let Some(mut old) = old {
         // Without a value, the job would keep the new one.
-        if let Some(pull) = old.options.as_mut().and_then(|options| options.pull.as_mut()) {
+        if let Some(pull) = old
+            .options
+            .as_mut()
+            .and_then(|options| options.pull.as_mut())
+        {
             pull.wait_for_inbox = Some(pull.wait_for_inbox());
         }
         let request = pb::CreateForwardJobRequest {
@@ -322,7 +328,11 @@ fn text(job: &pb::ForwardJob) -> String {
         inbox, topic, back, ..
     } = options.pull.unwrap_or_default();
     if job.state() == pb::ForwardJobState::Paused {
-        let effect = if job.deliveries_wait { "deliveries wait" } else { "cancels do not act" };
+        let effect = if job.deliveries_wait {
+            "deliveries wait"
+        } else {
+            "cancels do not act"
+        };
         return format!(
             "the job {id} is paused, so {effect}; resume it with `chronosctl pull resume {id}`"
         );

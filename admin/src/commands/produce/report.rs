@@ -26,20 +26,30 @@ struct Produced<'a> {
 }
 
 pub(super) fn print(format: Format, args: &ProduceArgs, ack: Ack) -> anyhow::Result<()> {
-    let Ack { partition, offset, effect } = ack;
+    let Ack {
+        partition,
+        offset,
+        effect,
+    } = ack;
     let has_commands = args.header.iter().any(|(name, _)| name.starts_with(PREFIX));
     let what = match effect {
         None | Some(Effect::Delivered) if !has_commands => format!("offset {offset}"),
         None => format!("acked, offset {offset}"),
         Some(Effect::Delivered) => format!("delivered, offset {offset}"),
         Some(Effect::Held) => format!("held, schedule id {offset}"),
-        Some(Effect::SetAside) => format!("set aside because of an invalid header, schedule id {offset}"),
-        Some(Effect::Duplicate) => "duplicate: its message id is known, so nothing has changed".to_owned(),
+        Some(Effect::SetAside) => {
+            format!("set aside because of an invalid header, schedule id {offset}")
+        }
+        Some(Effect::Duplicate) => {
+            "duplicate: its message id is known, so nothing has changed".to_owned()
+        }
         Some(Effect::Dropped) => "dropped: it cannot be delivered by its deadline".to_owned(),
         Some(Effect::Ended) => "dropped: the schedule has reached its count or its end".to_owned(),
         Some(Effect::Replaced) => "replaced by a later line with the same schedule key".to_owned(),
         Some(Effect::Cancelled) => "cancelled a held record".to_owned(),
-        Some(Effect::NotFound) => "cancelled nothing: this partition holds no such record".to_owned(),
+        Some(Effect::NotFound) => {
+            "cancelled nothing: this partition holds no such record".to_owned()
+        }
     };
     let produced = Produced {
         topic: &args.topic,
@@ -48,7 +58,11 @@ pub(super) fn print(format: Format, args: &ProduceArgs, ack: Ack) -> anyhow::Res
         held: effect.map_or_else(|| asks_to_hold(args), |effect| effect == Effect::Held),
         effect: effect.map(Effect::name),
     };
-    output::row(format, &produced, &format!("{}[{partition}] {what}", args.topic))
+    output::row(
+        format,
+        &produced,
+        &format!("{}[{partition}] {what}", args.topic),
+    )
 }
 
 fn asks_to_hold(args: &ProduceArgs) -> bool {
@@ -56,7 +70,9 @@ fn asks_to_hold(args: &ProduceArgs) -> bool {
         let value = std::str::from_utf8(value).unwrap_or_default();
         match name.as_str() {
             DELIVER_AT => is_in_future(value),
-            DELIVER_AFTER | DELIVER_SPREAD => value.parse() != Ok(0) && span(value).ok() != Some(Duration::ZERO),
+            DELIVER_AFTER | DELIVER_SPREAD => {
+                value.parse() != Ok(0) && span(value).ok() != Some(Duration::ZERO)
+            }
             name => name == REPEAT,
         }
     })

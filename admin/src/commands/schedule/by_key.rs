@@ -20,8 +20,7 @@ use crate::{
     time::{duration_ms, millis, spoken, timestamp},
 };
 
-const HAS_ENDED: &str =
-    "the schedule has ended: it has reached its --count or --until; to count anew, cancel it first, or set chronos.schedule.ended=forget for the topic";
+const HAS_ENDED: &str = "the schedule has ended: it has reached its --count or --until; to count anew, cancel it first, or set chronos.schedule.ended=forget for the topic";
 
 /// A command that changes the held record of a key.
 #[derive(Clone, Copy)]
@@ -166,9 +165,11 @@ pub(super) async fn upsert(
         _ if effect == Some(Effect::Ended) => output::warn(HAS_ENDED),
         Ok(found) if found.get_ref().schedules.is_empty() && effect == Some(Effect::Duplicate) => {}
         Err(_) if effect == Some(Effect::Duplicate) => {}
-        Ok(found) if found.get_ref().schedules.is_empty() && has_id && effect.is_none() => output::warn(
-            "the key holds no schedule: it has ended, or the upsert is a duplicate; chronosctl dedup check shows whether its message id was taken earlier",
-        ),
+        Ok(found) if found.get_ref().schedules.is_empty() && has_id && effect.is_none() => {
+            output::warn(
+                "the key holds no schedule: it has ended, or the upsert is a duplicate; chronosctl dedup check shows whether its message id was taken earlier",
+            );
+        }
         Ok(found) if found.get_ref().schedules.is_empty() => output::warn(HAS_ENDED),
         Ok(found) => print(format, &found.into_inner().schedules, |row| row)?,
         Err(status) => {

@@ -294,7 +294,10 @@ impl Copies {
                     .count();
                 self.counts.duplicate += i64::try_from(duplicates)?;
                 for records in self.requests(page) {
-                    let held = pb::HeldRecords { log_end_offset, ..source.with_topic(records) };
+                    let held = pb::HeldRecords {
+                        log_end_offset,
+                        ..source.with_topic(records)
+                    };
                     self.send(Source::Held(held)).await?;
                 }
             }

@@ -69,9 +69,7 @@ pub(super) async fn run(
     if answer.undecided {
         output::warn("the transaction of this record has not ended yet; an abort drops the record");
     }
-    let message = answer
-        .message
-        .context("the node returned no record")?;
+    let message = answer.message.context("the node returned no record")?;
     output::fields(format, &Full::new(format, message))?;
     Ok(ExitCode::SUCCESS)
 }

@@ -72,7 +72,9 @@ impl OtherNode {
             topic: self.topic.name.clone(),
             partition,
         };
-        let response = TopicServiceClient::new(self.channel.clone()).get_partition(request).await;
+        let response = TopicServiceClient::new(self.channel.clone())
+            .get_partition(request)
+            .await;
         let found = response.map_err(grpc::to_error)?.into_inner().partition;
         Ok(found.unwrap_or_default().log_end_offset)
     }

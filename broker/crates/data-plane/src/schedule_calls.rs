@@ -165,7 +165,9 @@ pub async fn find_elsewhere(
 ) -> (HashMap<Bytes, i32>, Option<String>) {
     let (index, mut loader) = (own.key.index, Loader::new(own.held()));
     let keys: SoughtKeys = run_in_place(|| {
-        let lacking = keys.iter().filter(|key| matches!(loader.load_keyed(key, true), Ok(None)));
+        let lacking = keys
+            .iter()
+            .filter(|key| matches!(loader.load_keyed(key, true), Ok(None)));
         lacking.map(|key| (key.to_vec(), None)).collect()
     });
     if keys.is_empty() {
@@ -247,11 +249,21 @@ async fn find_keys(
 pub(crate) async fn find_held(broker: &Broker, topic: TopicId, keys: &[Vec<u8>]) -> Vec<HeldKey> {
     let image = broker.metadata.image();
     let mut found = find_held_here(broker, topic, keys.to_vec()).await;
-    if let Some(of_cluster) = (image.topic_by_id(topic)).filter(|_| image.has_members() && image.has_cancel_level()) {
+    if let Some(of_cluster) =
+        (image.topic_by_id(topic)).filter(|_| image.has_members() && image.has_cancel_level())
+    {
         let call = Call::FindHeld(topic, keys.to_vec());
-        let others = leaders(of_cluster).into_iter().filter(|node| *node != broker.node_id);
+        let others = leaders(of_cluster)
+            .into_iter()
+            .filter(|node| *node != broker.node_id);
         let answers = others.map(|node| ask::<Vec<HeldKey>>(broker, node, &call, FIND_TIMEOUT));
-        found.extend(join_all(answers.collect::<Vec<_>>()).await.into_iter().flatten().flatten());
+        found.extend(
+            join_all(answers.collect::<Vec<_>>())
+                .await
+                .into_iter()
+                .flatten()
+                .flatten(),
+        );
     }
     found
 }

@@ -38,4 +38,3 @@ impl Image {
         awaited.collect()
     }
 }
-

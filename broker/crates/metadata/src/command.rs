@@ -166,7 +166,11 @@ impl Command {
     pub(super) fn level(&self) -> Level {
         match self {
             Self::ForwardJob(ForwardCommand::Create { job } | ForwardCommand::Define { job })
-                if job.options.pull.as_ref().is_some_and(settings::PullOptions::waits) =>
+                if job
+                    .options
+                    .pull
+                    .as_ref()
+                    .is_some_and(settings::PullOptions::waits) =>
             {
                 Level::INBOX_WAITS
             }

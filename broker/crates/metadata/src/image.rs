@@ -111,7 +111,9 @@ impl Topic {
     /// Returns whether the topic remembers ended schedules, if the level of the cluster allows that.
     pub fn remembers_ended(&self) -> bool {
         let own = self.configs.get(ENDED_SCHEDULES);
-        own.map_or(self.forgot_ended != Some(true), |value| value.trim() == "remember")
+        own.map_or(self.forgot_ended != Some(true), |value| {
+            value.trim() == "remember"
+        })
     }
 
     /// Returns whether release 0.2.0 may have been the last to serve the topic, and no upgrade has noted that.
@@ -195,7 +197,9 @@ impl Image {
         if !self.has_members()
             && matches!(
                 command,
-                Command::ForwardJob(_) | Command::SavePullState { .. } | Command::KeepEndedRule { .. }
+                Command::ForwardJob(_)
+                    | Command::SavePullState { .. }
+                    | Command::KeepEndedRule { .. }
             )
         {
             return Ok(());
@@ -332,17 +336,7 @@ impl Image {
                 added,
                 existing,
                 time_ms,
-            } => {
-                let now = self.topic_by_id(topic_id).map(|t| t.partitions.len());
-                if now.is_some() && existing.is_some() && now != existing {
-                    return Outcome::OtherPartitions;
-                }
-                let added = self.new_partitions(added);
-                self.edit(topic_id, |topic| {
-                    topic.partitions.extend(added);
-                    topic.grown_ms = time_ms;
-                })
-            }
+            } => self.add_partitions(topic_id, added, existing, time_ms),
             Command::AlterTopicConfig { topic_id, changes } => {
                 self.edit(topic_id, |topic| alter(&mut topic.configs, changes))
             }
@@ -368,6 +362,24 @@ impl Image {
             Command::KeepEndedRule { forgot } => self.keep_ended_rule(forgot),
             Command::DeclareSettings { node, settings } => self.declare_settings(node, settings),
         }
+    }
+
+    fn add_partitions(
+        &mut self,
+        topic_id: TopicId,
+        added: Vec<Vec<i32>>,
+        existing: Option<usize>,
+        time_ms: Option<i64>,
+    ) -> Outcome {
+        let now = self.topic_by_id(topic_id).map(|t| t.partitions.len());
+        if now.is_some() && existing.is_some() && now != existing {
+            return Outcome::OtherPartitions;
+        }
+        let added = self.new_partitions(added);
+        self.edit(topic_id, |topic| {
+            topic.partitions.extend(added);
+            topic.grown_ms = time_ms;
+        })
     }
 
     /// Lets the topics of earlier releases treat ended schedules as they have done so far.

@@ -35,6 +35,7 @@ mod shared_settings;
 mod tests;
 
 pub use access::{Access, AccessCommand, NewUser};
+pub use awaited_inboxes::AwaitedInbox;
 pub use cluster_change::Endpoints;
 pub use cluster_change::{Broker, ClusterChange, Member, PartitionChange, REPLICAS};
 pub use command::Command;

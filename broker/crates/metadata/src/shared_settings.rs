@@ -74,7 +74,10 @@ impl Image {
         if self.has_members() && self.level < Level::COPIED_IDS && level >= Level::COPIED_IDS {
             self.free_lost_ids();
         }
-        if self.has_members() && self.level < Level::SCHEDULE_SETTINGS && level >= Level::SCHEDULE_SETTINGS {
+        if self.has_members()
+            && self.level < Level::SCHEDULE_SETTINGS
+            && level >= Level::SCHEDULE_SETTINGS
+        {
             self.keep_ended_rule(self.level < Level::COPIED_HEADERS);
         }
         self.level = self.level.max(level);

@@ -33,7 +33,8 @@ impl Partition {
 
     pub(crate) fn forget_ended_beyond(&self, max: u64, now: TimestampMs) -> Result<(), HeldError> {
         let remembers = self.config().remembers_ended;
-        let older_than = |age_ms: i64| DueTime(ENDED.start.0 + now.0 - if remembers { age_ms } else { 0 });
+        let older_than =
+            |age_ms: i64| DueTime(ENDED.start.0 + now.0 - if remembers { age_ms } else { 0 });
         let first = TimerKey {
             due: ENDED.start,
             id: ScheduleId(0),
@@ -68,7 +69,8 @@ impl Partition {
             if count == 0 || state.closed {
                 return Ok(());
             }
-            let due = (state.timers).scan(from, DueTime(REDIRECTS.start.0 + now.0), RECORDS_PER_LOCK)?;
+            let due =
+                (state.timers).scan(from, DueTime(REDIRECTS.start.0 + now.0), RECORDS_PER_LOCK)?;
             drop(state);
             let Some(last) = due.last() else {
                 return Ok(());
@@ -89,7 +91,12 @@ impl Partition {
         }
     }
 
-    fn drop_own(&self, state: &mut HeldState, timers: &[TimerEntry], now: TimestampMs) -> Result<(), HeldError> {
+    fn drop_own(
+        &self,
+        state: &mut HeldState,
+        timers: &[TimerEntry],
+        now: TimestampMs,
+    ) -> Result<(), HeldError> {
         let mut unit = OwnUnit::default();
         for timer in timers {
             unit.cancel(timer, CancelAction::Cancelled);

@@ -59,7 +59,10 @@ impl Partition {
         }
         state.has_upserts = true;
         let config = &*self.config();
-        blocking::run_in_place(|| self.held.take_over(state, accepted, replaced, (config, now)))
+        blocking::run_in_place(|| {
+            self.held
+                .take_over(state, accepted, replaced, (config, now))
+        })
     }
 
     /// Changes the held record of a schedule key. Returns the record as it was before; `None` if there is none. The caller tells the fire

@@ -1,12 +1,9 @@
 //! Finds out whether a partition still holds a keyed record from before its topic got more partitions. The cancel of such a record can reach another one.
 
 use parking_lot::Mutex;
-use storage::units::TimestampMs;
+use storage::{log::Log, units::TimestampMs};
 
-use crate::{
-    Partition,
-    held::{HeldError, read::Loader},
-};
+use crate::held::{HeldError, HeldRecords, read::Loader};
 
 /// The most entries of the key index, and the most records, that one call reads.
 const KEYS_PER_CALL: usize = 20_000;
@@ -23,29 +20,36 @@ struct Search {
     next: Option<Vec<u8>>,
 }
 
-impl Partition {
-    /// Returns whether a record with a schedule key is held that was produced before this time. With many keys, it takes several calls to find one.
-    /// Blocks on the disk.
-    pub fn holds_key_from_before(&self, grown: TimestampMs) -> Result<bool, HeldError> {
-        let mut search = self.earlier_keys.0.lock();
+impl EarlierKeys {
+    /// Continues the search, and returns whether it has found a record. Blocks on the disk.
+    pub(super) fn has_key_from_before(
+        &self,
+        held: &HeldRecords,
+        log: &Log,
+        grown: TimestampMs,
+    ) -> Result<bool, HeldError> {
+        let mut search = self.0.lock();
         if std::mem::replace(&mut search.grown_ms, grown.0) != grown.0 {
             search.next = Some(Vec::new());
         }
         let Some(from) = &search.next else {
             return Ok(false);
         };
-        let keys = self.held.keys_from(from, KEYS_PER_CALL)?;
+        let keys = held.keys_from(from, KEYS_PER_CALL)?;
         if keys.is_empty() {
             search.next = None;
             return Ok(false);
         }
         // Without the times of the appends, the timestamps of the records decide alone.
-        let later_from = (self.log.appended_between(None, Some(grown.0)).ok()).and_then(|(_, end)| end);
-        let (mut loader, mut read) = (Loader::new(&self.held), 0);
+        let later_from = (log.appended_between(None, Some(grown.0)).ok()).and_then(|(_, end)| end);
+        let (mut loader, mut read) = (Loader::new(held), 0);
         for (key, keyed) in &keys {
             // Each occurrence of a schedule has a new id.
             if keyed.repeats || later_from.is_none_or(|later| keyed.id.0 < later.0) {
-                if loader.load_by_key(key)?.is_some_and(|held| held.created < grown) {
+                if loader
+                    .load_by_key(key)?
+                    .is_some_and(|held| held.created < grown)
+                {
                     search.next = Some(key.to_vec());
                     return Ok(true);
                 }

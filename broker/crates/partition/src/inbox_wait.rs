@@ -6,11 +6,9 @@ use metadata::AwaitedInbox;
 use parking_lot::Mutex;
 use storage::units::{DueTime, TimestampMs};
 
-use crate::Partition;
-
 /// The inboxes for which the deliveries of a partition wait.
 #[derive(Debug, Default)]
-pub(super) struct InboxWait(Mutex<State>);
+pub struct InboxWait(Mutex<State>);
 
 #[derive(Debug, Default)]
 struct State {
@@ -39,18 +37,22 @@ impl State {
     }
 }
 
-impl Partition {
-    /// Takes over the inboxes of the cluster. Returns whether those of this partition have changed.
-    pub(crate) fn set_awaited_inboxes(&self, all: &[AwaitedInbox]) -> bool {
+impl InboxWait {
+    /// Takes those inboxes of the cluster for which this partition of a topic waits. Returns whether they have changed.
+    pub(crate) fn set_inboxes(&self, (topic, index): (&str, i32), all: &[AwaitedInbox]) -> bool {
         let own = all.iter().filter(|awaited| {
-            *awaited.topic == *self.topic && awaited.partitions.is_none_or(|count| self.key.index < count)
+            awaited.topic == topic && awaited.partitions.is_none_or(|count| index < count)
         });
-        let mut state = self.inbox_wait.0.lock();
-        if own.clone().eq(state.inboxes.iter().map(|inbox| &inbox.awaited)) {
+        let mut state = self.0.lock();
+        if own
+            .clone()
+            .eq(state.inboxes.iter().map(|inbox| &inbox.awaited))
+        {
             return false;
         }
         let inboxes = own.map(|awaited| {
-            let known = (state.inboxes.iter()).find(|inbox| inbox.is_of(&awaited.job, awaited.job_created_ms));
+            let known = (state.inboxes.iter())
+                .find(|inbox| inbox.is_of(&awaited.job, awaited.job_created_ms));
             Inbox {
                 awaited: awaited.clone(),
                 read_up_to: known.map_or(DueTime(i64::MIN), |inbox| inbox.read_up_to),
@@ -61,9 +63,11 @@ impl Partition {
     }
 
     /// Notes that the partition has all records that the inbox of a job had at this time. Returns whether the fire loop can continue.
-    pub fn note_inbox_read(&self, job: &str, job_created_ms: i64, time: TimestampMs) -> bool {
-        let mut state = self.inbox_wait.0.lock();
-        if let Some(inbox) = (state.inboxes.iter_mut()).find(|inbox| inbox.is_of(job, job_created_ms)) {
+    pub fn note_read(&self, job: &str, job_created_ms: i64, time: TimestampMs) -> bool {
+        let mut state = self.0.lock();
+        if let Some(inbox) =
+            (state.inboxes.iter_mut()).find(|inbox| inbox.is_of(job, job_created_ms))
+        {
             inbox.read_up_to = DueTime(time.0);
         }
         let read_up_to = state.read_up_to();
@@ -72,20 +76,21 @@ impl Partition {
 
     /// Returns the latest due time that may be delivered.
     pub fn deliverable_up_to(&self) -> DueTime {
-        self.inbox_wait.0.lock().read_up_to()
+        self.0.lock().read_up_to()
     }
 
-    /// Returns whether the fire loop may fire its next record. If not, [`Self::note_inbox_read`] says when it may.
+    /// Returns whether the fire loop may fire its next record. If not, [`Self::note_read`] says when it may.
     pub(crate) fn may_fire(&self, due: DueTime) -> bool {
-        let mut state = self.inbox_wait.0.lock();
+        let mut state = self.0.lock();
         state.blocked = (due > state.read_up_to()).then_some(due);
         state.blocked.is_none()
     }
 
     /// Returns the due time from which on overdue records are held, because their replacements or cancels may follow in an inbox.
     pub fn holds_overdue_from(&self) -> Option<DueTime> {
-        let state = self.inbox_wait.0.lock();
-        let from = (state.inboxes.iter()).map(|inbox| inbox.awaited.delivers_before_ms.unwrap_or(i64::MIN));
+        let state = self.0.lock();
+        let from = (state.inboxes.iter())
+            .map(|inbox| inbox.awaited.delivers_before_ms.unwrap_or(i64::MIN));
         from.min().map(DueTime)
     }
 }
@@ -106,7 +111,11 @@ mod tests {
     }
 
     fn read(world: &mut World, job: &str, created_ms: i64, time: i64) -> Vec<i64> {
-        if (world.partition).note_inbox_read(job, created_ms, TimestampMs(time)) {
+        if world
+            .partition
+            .inbox_wait()
+            .note_read(job, created_ms, TimestampMs(time))
+        {
             world.fire.watch(&world.partition);
         }
         world.tick(T0 + 1_000);
@@ -138,7 +147,7 @@ mod tests {
             ..awaited(&world, "a")
         };
         assert!(!world.partition.set_awaited_inboxes(&[beyond]));
-        assert_eq!(world.partition.holds_overdue_from(), None);
-        assert!(world.partition.may_fire(DueTime(T0)));
+        assert_eq!(world.partition.inbox_wait().holds_overdue_from(), None);
+        assert!(world.partition.inbox_wait().may_fire(DueTime(T0)));
     }
 }

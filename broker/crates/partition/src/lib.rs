@@ -56,6 +56,7 @@ pub use confirmations::Confirmation;
 pub use dedup::flush::Flushed;
 pub use dedup::{DedupState, NotAppended, Once};
 pub use huge_pages::disable_huge_pages;
+pub use inbox_wait::InboxWait;
 pub use leadership::AppendedUnit;
 pub use lease::Lease;
 pub use offset_and_epoch::OffsetAndEpoch;

@@ -24,7 +24,7 @@ use crate::{
     dedup::{Dedup, DedupState, flush::Flushed},
     earlier_keys::EarlierKeys,
     header_faults::HeaderFaults,
-    held::HeldRecords,
+    held::{HeldError, HeldRecords},
     inbox_wait::InboxWait,
     leadership::{AppendedUnit, Leadership},
     offset_and_epoch::{has_replicas, reached, replicas_lag},
@@ -64,8 +64,8 @@ pub struct Partition {
     pub(super) copy_again_at: AtomicI64,
     pub(super) dedup: Dedup,
     pub(super) header_faults: HeaderFaults,
-    pub(super) earlier_keys: EarlierKeys,
-    pub(super) inbox_wait: InboxWait,
+    earlier_keys: EarlierKeys,
+    inbox_wait: InboxWait,
     /// Each `WorkPermit` of a share group is a read guard. `wait_for_workers` takes the write lock to wait until all are returned.
     pub(super) work: Arc<tokio::sync::RwLock<()>>,
 }
@@ -108,6 +108,24 @@ impl Partition {
     /// Returns the held records.
     pub fn held(&self) -> &HeldRecords {
         &self.held
+    }
+
+    /// Returns the inboxes for which deliveries wait.
+    pub fn inbox_wait(&self) -> &InboxWait {
+        &self.inbox_wait
+    }
+
+    /// See [`InboxWait::set_inboxes`].
+    pub(crate) fn set_awaited_inboxes(&self, all: &[metadata::AwaitedInbox]) -> bool {
+        self.inbox_wait
+            .set_inboxes((&self.topic, self.key.index), all)
+    }
+
+    /// Returns whether a record with a schedule key is held that was produced before this time. With many keys, it takes several calls to find one.
+    /// Blocks on the disk.
+    pub fn holds_key_from_before(&self, grown: TimestampMs) -> Result<bool, HeldError> {
+        self.earlier_keys
+            .has_key_from_before(&self.held, &self.log, grown)
     }
 
     /// Returns the leader epoch.

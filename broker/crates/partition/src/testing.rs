@@ -14,7 +14,7 @@ use std::{collections::BTreeMap, path::PathBuf, sync::Arc};
 use bytes::Bytes;
 use kafka_compat::{
     record_headers::{DUE_AT, SCHEDULE_ID},
-    records::{self, RecordRules},
+    records::{self, Checked, RecordRules},
 };
 use scheduler::{ManualClock, StoreOptions};
 use settings::{Config, TopicConfig, load};
@@ -238,14 +238,13 @@ impl World {
         self.fire.watch(&self.partition);
     }
 
-    fn produce_with(
+    /// Builds a batch, and checks it as Produce does.
+    pub fn check(
         &self,
-        attributes: i16,
-        producer_id: i64,
-        base_sequence: i32,
+        (attributes, producer_id, base_sequence): (i16, i64, i32),
         records: &[(Vec<(&str, String)>, &str)],
-    ) -> Result<AppendedUnit, String> {
-        let now = scheduler::Clock::wall(&*self.clock);
+    ) -> Result<Checked, String> {
+        let now = self.now();
         let mut body = Vec::new();
         for (delta, (headers, value)) in (0i32..).zip(records) {
             let headers = headers.iter().map(|(name, value)| {
@@ -281,17 +280,30 @@ impl World {
             arrival: kafka_compat::record_headers::Arrival::at(now.0),
             max_delay_ms: 3_660 * DAY,
             has_cancel_level: true,
- held_overdue: records::HeldOverdue::default(),
+            held_overdue: records::HeldOverdue::default(),
             is_upgraded: true,
-            schedules: Some(records::ScheduleRules::of_only_partition(recurrence::Zones::bundled())),
+            schedules: Some(records::ScheduleRules::of_only_partition(
+                recurrence::Zones::bundled(),
+            )),
             log_append_time: false,
             timestamp_before_max_ms: i64::MAX,
             timestamp_after_max_ms: i64::MAX,
             keys_of: None,
             codec: None,
         };
-        let checked = records::check_produce(Some(build_batch(header, &body)), &rules)
-            .map_err(|refusal| refusal.message)?;
+        records::check_produce(Some(build_batch(header, &body)), &rules)
+            .map_err(|refusal| refusal.message)
+    }
+
+    fn produce_with(
+        &self,
+        attributes: i16,
+        producer_id: i64,
+        base_sequence: i32,
+        records: &[(Vec<(&str, String)>, &str)],
+    ) -> Result<AppendedUnit, String> {
+        let checked = self.check((attributes, producer_id, base_sequence), records)?;
+        let (header, now) = (checked.batch.header, self.now());
         let ids = checked.ids.found.clone();
         let appended = {
             let first = FirstBatch {

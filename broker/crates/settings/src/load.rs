@@ -172,7 +172,8 @@ impl Loaded {
 
     /// Replaces all values of a setting, without a check.
     pub(super) fn replace(&mut self, key: &str, value: String) {
-        self.values.insert(key.to_owned(), vec![(value, Layer::File)]);
+        self.values
+            .insert(key.to_owned(), vec![(value, Layer::File)]);
     }
 
     /// Returns these settings with those of the environment, and then with the arguments of `--set`.

@@ -203,8 +203,10 @@ mod tests {
 
     #[test]
     fn an_invalid_variable_is_ignored_unless_kafka_has_its_setting() {
-        let with = |variables: &str| of_env(&format!("CHRONOS_KAFKA_VARIABLES_ENABLE=true {variables}"));
-        let config = with("KAFKA_SCHEMA_REGISTRY_URL=localhost:8085 KAFKA_CONSOLE_ENABLE=8 KAFKA_NODE_ID=7");
+        let with =
+            |variables: &str| of_env(&format!("CHRONOS_KAFKA_VARIABLES_ENABLE=true {variables}"));
+        let config =
+            with("KAFKA_SCHEMA_REGISTRY_URL=localhost:8085 KAFKA_CONSOLE_ENABLE=8 KAFKA_NODE_ID=7");
         let config = config.unwrap();
         assert_eq!((config.node_id, &config.schema_registry_url), (7, &None));
         let valid = with("KAFKA_SCHEMA_REGISTRY_URL=http://localhost:8085").unwrap();
@@ -212,11 +214,20 @@ mod tests {
         assert!(with("KAFKA_NUM_PARTITIONS=x").is_err());
         assert!(with("CHRONOS_SCHEMA_REGISTRY_URL=localhost:8085").is_err());
         let env = [
-            ("CHRONOS_KAFKA_VARIABLES_ENABLE".to_owned(), "true".to_owned()),
-            ("KAFKA_SCHEMA_REGISTRY_URL".to_owned(), "localhost".to_owned()),
+            (
+                "CHRONOS_KAFKA_VARIABLES_ENABLE".to_owned(),
+                "true".to_owned(),
+            ),
+            (
+                "KAFKA_SCHEMA_REGISTRY_URL".to_owned(),
+                "localhost".to_owned(),
+            ),
         ];
         let warnings = load(None, &env, &[]).unwrap().warnings().join("\n");
-        assert!(warnings.contains("KAFKA_SCHEMA_REGISTRY_URL is ignored"), "{warnings}");
+        assert!(
+            warnings.contains("KAFKA_SCHEMA_REGISTRY_URL is ignored"),
+            "{warnings}"
+        );
     }
 
     #[test]

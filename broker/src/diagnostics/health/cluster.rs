@@ -14,8 +14,8 @@ use replication::partition::{ConfiguredPartition, Nodes};
 use storage::units::TopicId;
 
 use super::{
-    Problem, Reason, agreement, certificates, few_replicas, header_faults, held_twice, misplaced_keys, placement,
-    problem, problems_of_links, refills, truncate,
+    Problem, Reason, agreement, certificates, few_replicas, header_faults, held_twice,
+    misplaced_keys, placement, problem, problems_of_links, refills, truncate,
 };
 use crate::diagnostics::report::{NoReport, Reports};
 

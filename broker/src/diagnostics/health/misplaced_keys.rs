@@ -36,7 +36,10 @@ impl MisplacedKeys {
             // Requests for the records report errors of the disk.
             if let Some(grown_ms) = image.topic_by_id(topic).and_then(|topic| topic.grown_ms)
                 && !grown.contains(&topic)
-                && matches!(partition.holds_key_from_before(TimestampMs(grown_ms)), Ok(true))
+                && matches!(
+                    partition.holds_key_from_before(TimestampMs(grown_ms)),
+                    Ok(true)
+                )
             {
                 grown.insert(topic);
             }
@@ -60,8 +63,11 @@ impl Findings<'_> {
     fn messages(&self, topic: &Topic) -> impl Iterator<Item = String> {
         let name = &topic.name;
         // With the setting, producers get an error for each misplaced key.
-        let is_checked = (topic.configs.get(PARTITIONER)).is_some_and(|value| value.trim() == "java");
-        let cause = self.disagreement(topic.partitions.len()).or_else(|| self.missed_cancel());
+        let is_checked =
+            (topic.configs.get(PARTITIONER)).is_some_and(|value| value.trim() == "java");
+        let cause = self
+            .disagreement(topic.partitions.len())
+            .or_else(|| self.missed_cancel());
         let of_producers = cause.filter(|_| !is_checked).map(|cause| format!(
             "{cause}; give all producers the same record key and Java's partitioner (librdkafka: partitioner=murmur2_random), and run chronosctl topic alter {name} -c {PARTITIONER}=java"
         ));
@@ -75,11 +81,18 @@ impl Findings<'_> {
         let mut users = BTreeMap::<_, Vec<_>>::new();
         for (client, counts) in &self.clients {
             for partitioner in partitioners(counts, partitions) {
-                users.entry(partitioner).or_default().push(format!("'{}'", client.escape_debug()));
+                users
+                    .entry(partitioner)
+                    .or_default()
+                    .push(format!("'{}'", client.escape_debug()));
             }
         }
         let uses = users.iter().map(|(partitioner, clients)| {
-            format!("{} by {}", partitioner.name(), telemetry::first_few(clients.iter().cloned()))
+            format!(
+                "{} by {}",
+                partitioner.name(),
+                telemetry::first_few(clients.iter().cloned())
+            )
         });
         (users.len() > 1).then(|| {
             let uses = uses.collect::<Vec<_>>().join("; ");
@@ -88,7 +101,11 @@ impl Findings<'_> {
     }
 
     fn missed_cancel(&self) -> Option<String> {
-        let MissedCancel { client_id, sent_to, held_in } = self.missed?;
+        let MissedCancel {
+            client_id,
+            sent_to,
+            held_in,
+        } = self.missed?;
         Some(format!(
             "a cancel by '{}' has found nothing in partition {sent_to}, and partition {held_in} still holds its key",
             client_id.escape_debug()
@@ -99,7 +116,11 @@ impl Findings<'_> {
 /// Returns the problems of all topics.
 pub(super) fn problems(image: &Image, reports: &Reports) -> Vec<Problem> {
     let mut topics = BTreeMap::<TopicId, Findings<'_>>::new();
-    for of_node in reports.values().flatten().map(|report| &report.misplaced_keys) {
+    for of_node in reports
+        .values()
+        .flatten()
+        .map(|report| &report.misplaced_keys)
+    {
         for topic in &of_node.grown {
             topics.entry(*topic).or_default().has_grown = true;
         }

@@ -299,7 +299,9 @@ fn of_forward_jobs(call: &Call, method: &str) -> Row {
         "PauseForwardJob" => alters_cluster::<pb::PauseForwardJobRequest>(call),
         "ResumeForwardJob" => alters_cluster::<pb::ResumeForwardJobRequest>(call),
         "DeleteForwardJob" => alters_cluster::<pb::DeleteForwardJobRequest>(call),
-        "ReportForwardProgress" | "GetPullState" | "SavePullState" | "ReportInboxRead" => fixed(cluster(ClusterAction)),
+        "ReportForwardProgress" | "GetPullState" | "SavePullState" | "ReportInboxRead" => {
+            fixed(cluster(ClusterAction))
+        }
         _ => None,
     }
 }

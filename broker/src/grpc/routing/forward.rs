@@ -184,12 +184,20 @@ impl Cluster {
     /// Gives the report of a pull worker to the leaders of its partitions. The worker does not wait for the other nodes: a lost one must not delay the
     /// deliveries of all.
     pub(super) async fn report_inbox_read(&self, call: &Call) -> http::Response<Body> {
-        let report = call.decode::<pb::ReportInboxReadRequest>().unwrap_or_default();
+        let report = call
+            .decode::<pb::ReportInboxReadRequest>()
+            .unwrap_or_default();
         if let Ok(Some(topic)) = self.nodes.broker.forward_jobs.pulled_topic(&report.job_id) {
-            let leader = |read: &pb::InboxRead| topic.partitions.get(usize::try_from(read.partition).ok()?)?.leader;
+            let leader = |read: &pb::InboxRead| {
+                topic
+                    .partitions
+                    .get(usize::try_from(read.partition).ok()?)?
+                    .leader
+            };
             let leaders: BTreeSet<i32> = report.partitions.iter().filter_map(leader).collect();
             for node in leaders.into_iter().filter(|node| *node != self.own_id()) {
-                let (cluster, path, report) = (self.clone(), call.path().to_owned(), report.clone());
+                let (cluster, path, report) =
+                    (self.clone(), call.path().to_owned(), report.clone());
                 tokio::spawn(async move {
                     let sent = cluster.ask::<_, pb::ReportInboxReadResponse>(node, &path, report);
                     // The next report follows at once.

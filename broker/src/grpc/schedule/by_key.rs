@@ -71,7 +71,10 @@ pub(super) async fn upsert(
     }
     kafka::check(answer.error_code, answer.error_message.as_ref())?;
     let effect = produce::effect(&answer).map(Effect::name);
-    Ok(pb::UpsertScheduleResponse { partition, effect: effect.unwrap_or_default().into() })
+    Ok(pb::UpsertScheduleResponse {
+        partition,
+        effect: effect.unwrap_or_default().into(),
+    })
 }
 
 /// Returns the held records of a key.

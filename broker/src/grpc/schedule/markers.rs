@@ -62,10 +62,13 @@ pub(super) async fn wait(broker: &Broker, partitions: &[Arc<Partition>]) -> Resu
 /// Asks all coordinators for the producers whose commits may lack markers.
 async fn committing(broker: &Broker) -> Result<HashSet<i64>, String> {
     let image = broker.metadata.image();
-    let shards = (image.topics.get(TRANSACTION_STATE).into_iter()).flat_map(|topic| &topic.partitions);
+    let shards =
+        (image.topics.get(TRANSACTION_STATE).into_iter()).flat_map(|topic| &topic.partitions);
     let coordinators: Option<BTreeSet<i32>> = shards.map(|shard| shard.leader).collect();
     let coordinators = coordinators.ok_or("a coordinator of transactions is missing")?;
-    let answers = coordinators.into_iter().map(|node| committing_on(broker, node));
+    let answers = coordinators
+        .into_iter()
+        .map(|node| committing_on(broker, node));
     let answers = try_join_all(answers.collect::<Vec<_>>()).await?;
     Ok(answers.into_iter().flatten().collect())
 }
@@ -74,6 +77,8 @@ async fn committing_on(broker: &Broker, node: i32) -> Result<Vec<i64>, String> {
     if node == broker.node_id || broker.member.is_none() {
         return (broker.transactions.committing()).map_err(|error| error.to_string());
     }
-    let answer = TransactionCall::Committing.call(&broker.metadata, node).await;
+    let answer = TransactionCall::Committing
+        .call(&broker.metadata, node)
+        .await;
     answer.map_err(|why| format!("node {node}: {why}"))
 }

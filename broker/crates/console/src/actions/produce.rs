@@ -1,7 +1,7 @@
 //! Produces a record for now, for later or repeatedly: a new one, or an edited copy.
 
-use common::effect::Effect;
 use bytes::Bytes;
+use common::effect::Effect;
 use common::headers::{
     CANCEL, DELIVER_AFTER, DELIVER_AT, DELIVER_BY, DELIVER_SPREAD, MESSAGE_ID, PREFIX, REPEAT,
     REPEAT_STATE, REPEAT_ZONE, SCHEDULE_KEY,
@@ -247,40 +247,65 @@ pub(super) async fn plan(visit: &Visit) -> Result<Plan> {
         visit.api.topics(),
         params.optional("schedule-key").filter(|_| is_schedule),
     );
-    let plan =
-        Plan::new(summary, command, "Produce", async move {
-            let topic = request.topic.clone();
-            let request = pb::ProduceRecordRequest {
-                partition: Some(partition),
-                dry_run: false,
-                ..request
-            };
-            let pb::ProduceRecordResponse { offset, effect, .. } = client.produce_record(request).await?.into_inner();
-            let effect = Effect::from_name(&effect);
-            if let Some(text) = effect.and_then(without_delivery) {
-                return Ok(Done::new(text).on(Link::to("topic").with("topic", &topic)));
-            }
-            Ok(match schedule_key {
-                // A leader of release 0.3.0 does not say what has happened.
-                _ if has_id && effect.is_none() => Done::new("The record is stored, unless its message id was known.")
-                    .on(Link::to("topic").with("topic", &topic)),
-                Some(key) => Done::new("The schedule is stored.")
-                    .on(schedules::address("schedule", &topic, &key)),
-                None if effect.map_or(later.is_some(), |effect| effect == Effect::Held) => Done::new("The record is stored.").on(
-                    held_record::address("held-record", &topic, partition, offset),
-                ),
-                None => Done::new(format!("The record is stored at {partition}:{offset}."))
-                    .on(Link::to("topic").with("topic", &topic)),
-            })
-        });
+    let plan = Plan::new(summary, command, "Produce", async move {
+        let topic = request.topic.clone();
+        let request = pb::ProduceRecordRequest {
+            partition: Some(partition),
+            dry_run: false,
+            ..request
+        };
+        let response = client.produce_record(request).await?.into_inner();
+        Ok(done(
+            &topic,
+            &response,
+            &Sent {
+                schedule_key,
+                has_id,
+                is_for_later: later.is_some(),
+            },
+        ))
+    });
     let at = at.map(|at| at.to_string()).unwrap_or_default();
     Ok(plan.pin("partition", partition.to_string()).pin("at", at))
+}
+
+/// What a request has asked for.
+struct Sent {
+    /// The key, if the record is a schedule.
+    schedule_key: Option<Bytes>,
+    has_id: bool,
+    is_for_later: bool,
+}
+
+/// Says what has happened to a record. A leader of release 0.3.0 returns no effect.
+fn done(topic: &str, response: &pb::ProduceRecordResponse, sent: &Sent) -> Done {
+    let (partition, offset) = (response.partition, response.offset);
+    let effect = Effect::from_name(&response.effect);
+    let of_topic = Link::to("topic").with("topic", topic);
+    if let Some(text) = effect.and_then(without_delivery) {
+        Done::new(text).on(of_topic)
+    } else if sent.has_id && effect.is_none() {
+        Done::new("The record is stored, unless its message id was known.").on(of_topic)
+    } else if let Some(key) = &sent.schedule_key {
+        Done::new("The schedule is stored.").on(schedules::address("schedule", topic, key))
+    } else if effect.map_or(sent.is_for_later, |effect| effect == Effect::Held) {
+        Done::new("The record is stored.").on(held_record::address(
+            "held-record",
+            topic,
+            partition,
+            offset,
+        ))
+    } else {
+        Done::new(format!("The record is stored at {partition}:{offset}.")).on(of_topic)
+    }
 }
 
 /// Returns what has happened to a record that consumers will not get.
 fn without_delivery(effect: Effect) -> Option<&'static str> {
     match effect {
-        Effect::Duplicate => Some("The record is a duplicate: its message id was known, so nothing has changed."),
+        Effect::Duplicate => {
+            Some("The record is a duplicate: its message id was known, so nothing has changed.")
+        }
         Effect::Dropped => Some("The record is dropped, because it cannot meet its deadline."),
         Effect::Ended => Some("The schedule has ended, and has no further occurrence."),
         Effect::Cancelled => Some("The held record is cancelled."),

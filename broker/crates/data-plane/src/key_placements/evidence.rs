@@ -33,7 +33,8 @@ struct Keys {
 
 impl Keys {
     fn is_recent(&self, now: Instant) -> bool {
-        self.seen_at.is_some_and(|at| now.duration_since(at) < KEPT_FOR)
+        self.seen_at
+            .is_some_and(|at| now.duration_since(at) < KEPT_FOR)
     }
 }
 
@@ -60,22 +61,31 @@ impl Evidence {
     }
 
     pub(super) fn counts(&self, now: Instant) -> KeyCounts {
-        let count = |keys: &Keys| u32::try_from(keys.hashes.len()).ok().filter(|_| keys.is_recent(now));
+        let count = |keys: &Keys| {
+            u32::try_from(keys.hashes.len())
+                .ok()
+                .filter(|_| keys.is_recent(now))
+        };
         self.0.each_ref().map(|keys| count(keys).unwrap_or(0))
     }
 }
 
 /// Returns the partitioners that a producer with these keys uses, in a topic with so many partitions.
 pub fn partitioners(counts: &KeyCounts, partitions: usize) -> Vec<Partitioner> {
-    let needed = CERTAINTY_BITS.div_ceil(partitions.max(2).ilog2()).max(NEEDED_MIN);
+    let needed = CERTAINTY_BITS
+        .div_ceil(partitions.max(2).ilog2())
+        .max(NEEDED_MIN);
     let members = |set: usize| {
         let all = Partitioner::ALL.into_iter().enumerate();
-        all.map(|(bit, of)| (1 << bit, of)).filter(move |(member, _)| set & member != 0)
+        all.map(|(bit, of)| (1 << bit, of))
+            .filter(move |(member, _)| set & member != 0)
     };
     let is_used = |set: &usize| {
         let explained_only_by = |members: usize| -> u32 {
             let all = counts.iter().enumerate();
-            all.filter(|(agreeing, _)| agreeing & set == members).map(|(_, count)| count).sum()
+            all.filter(|(agreeing, _)| agreeing & set == members)
+                .map(|(_, count)| count)
+                .sum()
         };
         let unexplained = explained_only_by(0);
         members(*set).all(|(member, _)| explained_only_by(member) >= needed * (1 + unexplained))
@@ -91,7 +101,11 @@ mod tests {
     use super::*;
 
     /// Returns the result after each of 2,000 records. `place` gets the number and the key of a record, and returns its partition.
-    fn results(count: usize, keys: usize, place: impl Fn(usize, &[u8]) -> usize) -> Vec<Vec<Partitioner>> {
+    fn results(
+        count: usize,
+        keys: usize,
+        place: impl Fn(usize, &[u8]) -> usize,
+    ) -> Vec<Vec<Partitioner>> {
         let (mut evidence, now) = (Evidence::default(), Instant::now());
         let add = |number: usize| {
             let key = format!("order-{}", number % keys);
@@ -106,10 +120,19 @@ mod tests {
 
     #[test]
     fn a_stock_client_is_recognized_after_twenty_keys_and_never_taken_for_another() {
-        for (count, of) in COUNTS.into_iter().flat_map(|count| Partitioner::ALL.map(|of| (count, of))) {
+        for (count, of) in COUNTS
+            .into_iter()
+            .flat_map(|count| Partitioner::ALL.map(|of| (count, of)))
+        {
             let found = results(count, usize::MAX, |_, key| of.partition(key, count));
-            assert!(found.iter().all(|found| found.is_empty() || *found == [of]), "{count} {of:?}");
-            assert!(found[19..].iter().all(|found| *found == [of]), "{count} {of:?}");
+            assert!(
+                found.iter().all(|found| found.is_empty() || *found == [of]),
+                "{count} {of:?}"
+            );
+            assert!(
+                found[19..].iter().all(|found| *found == [of]),
+                "{count} {of:?}"
+            );
         }
     }
 
@@ -137,7 +160,11 @@ mod tests {
             for other in [Librdkafka, Sarama] {
                 // The second program begins late, and sends a tenth of the records.
                 let found = results(count, usize::MAX, |number, key| {
-                    let of = if number > 1_000 && number % 10 == 0 { other } else { Java };
+                    let of = if number > 1_000 && number % 10 == 0 {
+                        other
+                    } else {
+                        Java
+                    };
                     of.partition(key, count)
                 });
                 assert_eq!(found.last().unwrap(), &[Java, other], "{count}");

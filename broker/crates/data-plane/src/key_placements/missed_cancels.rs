@@ -29,9 +29,17 @@ pub async fn search(broker: Arc<Broker>, stopped: CancellationToken) {
         let mut suspects = Vec::new();
         loop {
             sleep(ROUND_EVERY).await;
-            for Suspect { topic, cancel, held } in std::mem::take(&mut suspects) {
+            for Suspect {
+                topic,
+                cancel,
+                held,
+            } in std::mem::take(&mut suspects)
+            {
                 let key = std::slice::from_ref(&held.key);
-                if schedule_calls::find_held(&broker, topic, key).await.contains(&held) {
+                if schedule_calls::find_held(&broker, topic, key)
+                    .await
+                    .contains(&held)
+                {
                     let missed = MissedCancel {
                         client_id: cancel.client_id,
                         sent_to: cancel.partition,
@@ -52,7 +60,8 @@ async fn suspects_among(broker: &Broker, topic: TopicId, cancels: Vec<Unfound>) 
     let keys: Vec<_> = cancels.iter().map(|cancel| cancel.key.clone()).collect();
     let found = schedule_calls::find_held(broker, topic, &keys).await;
     let suspects = cancels.into_iter().filter_map(|cancel| {
-        let held = (found.iter()).find(|held| held.key == cancel.key && held.partition != cancel.partition);
+        let held = (found.iter())
+            .find(|held| held.key == cancel.key && held.partition != cancel.partition);
         Some(Suspect {
             topic,
             held: held?.clone(),

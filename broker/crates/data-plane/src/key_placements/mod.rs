@@ -69,7 +69,10 @@ impl Notes {
     /// Adds a client id. The one that was silent for the longest time makes way for it.
     fn add_client(&mut self, id: &str) {
         if self.clients.len() >= CLIENTS_MAX {
-            let oldest = self.clients.iter().min_by_key(|(_, evidence)| evidence.seen_at());
+            let oldest = self
+                .clients
+                .iter()
+                .min_by_key(|(_, evidence)| evidence.seen_at());
             if let Some(oldest) = oldest.map(|(id, _)| id.clone()) {
                 self.clients.remove(&oldest);
             }
@@ -84,7 +87,13 @@ pub struct KeyPlacements(Mutex<HashMap<TopicId, Notes>>);
 
 impl KeyPlacements {
     /// Notes a batch that a partition has appended.
-    pub(crate) fn note(&self, topic: &Topic, partition: i32, client_id: &str, report: &BatchReport) {
+    pub(crate) fn note(
+        &self,
+        topic: &Topic,
+        partition: i32,
+        client_id: &str,
+        report: &BatchReport,
+    ) {
         let partitions = topic.partitions.len();
         if partitions < 2 || report.placements.is_empty() && report.cancels.is_empty() {
             return;
@@ -103,14 +112,17 @@ impl KeyPlacements {
                 evidence.add(*placement, now);
             }
         }
-        let unfound = report.cancels.iter().filter_map(|(_, target)| match target {
-            CancelTarget::Id(_) => None,
-            CancelTarget::Key(key) => Some(Unfound {
-                key: key.to_vec(),
-                client_id: client_id.to_owned(),
-                partition,
-            }),
-        });
+        let unfound = report
+            .cancels
+            .iter()
+            .filter_map(|(_, target)| match target {
+                CancelTarget::Id(_) => None,
+                CancelTarget::Key(key) => Some(Unfound {
+                    key: key.to_vec(),
+                    client_id: client_id.to_owned(),
+                    partition,
+                }),
+            });
         let free = UNFOUND_MAX.saturating_sub(notes.unfound.len());
         notes.unfound.extend(unfound.take(free));
     }
@@ -119,14 +131,21 @@ impl KeyPlacements {
     fn take_unfound(&self, image: &Image) -> Vec<(TopicId, Vec<Unfound>)> {
         let mut all = self.0.lock();
         all.retain(|topic, _| image.topic_by_id(*topic).is_some());
-        let with_cancels = all.iter_mut().filter(|(_, notes)| !notes.unfound.is_empty());
-        with_cancels.map(|(topic, notes)| (*topic, std::mem::take(&mut notes.unfound))).collect()
+        let with_cancels = all
+            .iter_mut()
+            .filter(|(_, notes)| !notes.unfound.is_empty());
+        with_cancels
+            .map(|(topic, notes)| (*topic, std::mem::take(&mut notes.unfound)))
+            .collect()
     }
 
     fn note_missed(&self, topic: TopicId, missed: MissedCancel) {
         let mut all = self.0.lock();
         let known = &mut all.entry(topic).or_default().missed;
-        if known.as_ref().is_none_or(|(_, at)| at.elapsed() >= MISSED_FOR) {
+        if known
+            .as_ref()
+            .is_none_or(|(_, at)| at.elapsed() >= MISSED_FOR)
+        {
             tracing::warn!(%topic, client_id = %missed.client_id.escape_debug(), partition = missed.sent_to, held_in = missed.held_in,
                 "a cancel has found nothing, because another partition holds its key; see chronosctl cluster health");
         }
@@ -137,14 +156,20 @@ impl KeyPlacements {
     pub fn all(&self, image: &Image) -> Vec<TopicPlacements> {
         let (now, all) = (Instant::now(), self.0.lock());
         let is_current = |(topic, notes): &(&TopicId, &Notes)| {
-            (image.topic_by_id(**topic)).is_some_and(|topic| topic.partitions.len() == notes.partitions)
+            (image.topic_by_id(**topic))
+                .is_some_and(|topic| topic.partitions.len() == notes.partitions)
         };
         let of_topic = |(topic, notes): (&TopicId, &Notes)| {
             let clients = notes.clients.iter();
-            let missed = notes.missed.as_ref().filter(|(_, at)| now.duration_since(*at) < MISSED_FOR);
+            let missed = notes
+                .missed
+                .as_ref()
+                .filter(|(_, at)| now.duration_since(*at) < MISSED_FOR);
             TopicPlacements {
                 topic: *topic,
-                clients: clients.map(|(id, evidence)| (id.clone(), evidence.counts(now))).collect(),
+                clients: clients
+                    .map(|(id, evidence)| (id.clone(), evidence.counts(now)))
+                    .collect(),
                 missed: missed.map(|(missed, _)| missed.clone()),
             }
         };

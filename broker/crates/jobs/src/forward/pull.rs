@@ -69,7 +69,10 @@ impl ForwardJobs {
         let image = self.metadata.image();
         let of_job = (image.forward_jobs.get(id)).and_then(|job| job.options.pull.as_ref());
         // The last save of a worker whose job has just changed is accepted: it says how many partitions the inbox has.
-        if of_job.is_some_and(PullOptions::waits) && !of_worker.waits() && request.inbox_partitions.is_none() {
+        if of_job.is_some_and(PullOptions::waits)
+            && !of_worker.waits()
+            && request.inbox_partitions.is_none()
+        {
             return Err(ForwardError::Conflict(format!(
                 "the deliveries of the job {id} wait for its inbox, which needs a worker of release 0.4.0 or later; upgrade this chronosctl, or repeat pull start with --replace --wait-for-inbox=false"
             )));

@@ -82,7 +82,10 @@ impl JobStatus {
             behind: 0,
             lag: None,
             pull: None,
-            deliveries_wait: image.awaited_inboxes().iter().any(|inbox| inbox.job == job.id)
+            deliveries_wait: image
+                .awaited_inboxes()
+                .iter()
+                .any(|inbox| inbox.job == job.id)
                 && (job.is_paused
                     || live.worker().is_none()
                     || !live.problem.is_empty()

@@ -176,7 +176,8 @@ impl CopyTarget<'_> {
             return Ok(());
         }
         while let missing @ 1.. = end.0 - self.partition.offsets().log_end.0 {
-            let offsets = BatchHeader::plain(i32::try_from(missing).unwrap_or(i32::MAX), self.now.0);
+            let offsets =
+                BatchHeader::plain(i32::try_from(missing).unwrap_or(i32::MAX), self.now.0);
             let (header, body) = Holds::default().encode(&offsets, &[], None);
             let unit = Unit {
                 frames: vec![Frame { header, body }],

@@ -288,7 +288,7 @@ impl FireLoop {
         self.forget(key);
         let now = self.clock.wall();
         let next = match partition.held().promote_committed(now) {
-            Ok(next) => next.filter(|next| partition.may_fire(next.due)),
+            Ok(next) => next.filter(|next| partition.inbox_wait().may_fire(next.due)),
             Err(error) => {
                 self.retry_after(partition, &error);
                 None
@@ -417,7 +417,9 @@ impl FireLoop {
             } else {
                 fire_time.last_due(now).max(next.due.0)
             };
-            let up_to = up_to.max(now.0).min(partition.deliverable_up_to().0);
+            let up_to = up_to
+                .max(now.0)
+                .min(partition.inbox_wait().deliverable_up_to().0);
             let fired = self.fire_within_limit(&partition, now, TimestampMs(up_to));
             if let Fired::Appended(frame) = fired {
                 bytes += frame;

@@ -20,7 +20,7 @@ use storage::{
 
 use super::{
     key_index::NewKey,
-    redirects::{self, Redirect},
+    redirect_record::{self, Redirect},
 };
 
 /// The bytes that a HOLD frame has for each record besides the record itself.
@@ -105,7 +105,9 @@ impl Accepted {
 
     /// Returns the due time of each record to hold, by its offset delta.
     pub(crate) fn due_times(&self) -> HashMap<i32, DueTime> {
-        self.holds().map(|(hold, _)| (hold.offset_delta, hold.due)).collect()
+        self.holds()
+            .map(|(hold, _)| (hold.offset_delta, hold.due))
+            .collect()
     }
 
     /// Returns the number of records to hold.
@@ -167,7 +169,7 @@ impl Accepted {
                 mut holds,
                 rest,
             } => {
-                redirects::add_to(&mut holds, &self.redirects, now);
+                redirect_record::add_to(&mut holds, &self.redirects, now);
                 let cancel = CancelFrame {
                     request_id: Bytes::new(),
                     entries: cancelled,

@@ -66,7 +66,8 @@ impl HeldRecords {
         &self,
         accepted: &Accepted,
     ) -> Result<(MutexGuard<'_, HeldState>, SettledRecords), AppendError> {
-        let (cancels, redirected) = (self.due_times_of_originals(&accepted.cancels)).map_err(refused)?;
+        let (cancels, redirected) =
+            (self.due_times_of_originals(&accepted.cancels)).map_err(refused)?;
         let keyed = self.find_keyed(&accepted.keys)?;
         let (mut state, places) =
             self.lock_with_places(&[cancels.as_slice(), &keyed.records].concat());
@@ -193,12 +194,18 @@ impl HeldRecords {
         };
         let mut state = self.lock();
         let outside = state.uncommitted.iter().chain(&state.in_hand);
-        let outside: HashSet<_> = outside.map(|entry| entry.key.due).filter(|due| *due <= last).collect();
+        let outside: HashSet<_> = outside
+            .map(|entry| entry.key.due)
+            .filter(|due| *due <= last)
+            .collect();
         let Ok(first) = state.timers.first_due(last) else {
             return dues;
         };
         let mut is_in_timers = |due: DueTime| {
-            let from = TimerKey { due, id: ScheduleId(0) };
+            let from = TimerKey {
+                due,
+                id: ScheduleId(0),
+            };
             let found = blocking::run_in_place(|| state.timers.scan(from, DueTime(due.0 + 1), 1));
             !found.is_ok_and(|timers| timers.is_empty())
         };

@@ -358,7 +358,10 @@ impl HeldState {
         key: TimerKey,
         known: &RunPlaces,
     ) -> Result<Option<TimerEntry>, StoreError> {
-        if let Some(entry) = self.find_before_timers(key.id).filter(|entry| entry.key == key) {
+        if let Some(entry) = self
+            .find_before_timers(key.id)
+            .filter(|entry| entry.key == key)
+        {
             return Ok(Some(*entry));
         }
         let place = self.timers.get_known(key, known)?;

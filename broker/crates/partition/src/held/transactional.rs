@@ -52,7 +52,8 @@ impl Transactional {
         for held in self.0.values_mut() {
             let mut removed = HashSet::new();
             records.retain(|record| {
-                let Some(slot) = position(held, record.key.id).and_then(|at| held.get_mut(at)) else {
+                let Some(slot) = position(held, record.key.id).and_then(|at| held.get_mut(at))
+                else {
                     return true;
                 };
                 if let Some(entry) = moved(*record) {

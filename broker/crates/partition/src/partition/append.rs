@@ -92,7 +92,8 @@ impl Partition {
             let pending = settled.iter().filter(|entry| !entry.key.is_bookkeeping());
             self.metrics.cancelled(pending.count());
             self.metrics.dropped(0, missed);
-            (self.metrics).without_effect(report.count(Effect::NotFound), report.count(Effect::Ended));
+            (self.metrics)
+                .without_effect(report.count(Effect::NotFound), report.count(Effect::Ended));
             if !settled.is_empty() {
                 held.change(&settled, Change::Cancel);
             }

@@ -4,13 +4,21 @@ use std::{collections::HashMap, io, pin::pin};
 
 use common::effect::Effect;
 use kafka_compat::records::{self, BatchReport, Checked, HeldBatch, MessageIds, Refusal};
-use storage::{batch::BatchView, blocking, log::AppendError, units::{Offset, ScheduleId}};
+use storage::{
+    batch::BatchView,
+    blocking,
+    log::AppendError,
+    units::{Offset, ScheduleId},
+};
 use tokio::time::{Instant, timeout_at};
 
 use super::{AppendedBatch, Attempt, ProduceError, ProducedBatch};
 use crate::{
     Once,
-    held::{accept::{self, Accepted}, redirects::{Original, Redirect}},
+    held::{
+        accept::{self, Accepted},
+        redirect_record::{Original, Redirect},
+    },
     message_ids::IdLookup,
 };
 
@@ -99,7 +107,12 @@ impl ProducedBatch<'_> {
     }
 
     /// Returns a redirect for each duplicate whose original is held. The ack gives such a duplicate an offset of this batch.
-    fn redirects(&self, accepted: &Accepted, ids: &MessageIds, found: &IdLookup) -> Result<Vec<Redirect>, AppendError> {
+    fn redirects(
+        &self,
+        accepted: &Accepted,
+        ids: &MessageIds,
+        found: &IdLookup,
+    ) -> Result<Vec<Redirect>, AppendError> {
         let (held, places) = (self.partition.held(), &accepted.report.held_duplicates);
         if places.is_empty() || !held.has_cancel_level() {
             return Ok(Vec::new());
@@ -117,13 +130,19 @@ impl ProducedBatch<'_> {
             Err(error) => return Err(AppendError::Io(io::Error::other(error))),
         };
         let of_batch = accepted.due_times();
-        let redirects = originals.into_iter().filter_map(|(offset_delta, original)| {
-            let due = *match original {
-                Original::Earlier(id) => of_earlier.get(&id),
-                Original::InBatch(place) => of_batch.get(&place),
-            }?;
-            Some(Redirect { offset_delta, original, due })
-        });
+        let redirects = originals
+            .into_iter()
+            .filter_map(|(offset_delta, original)| {
+                let due = *match original {
+                    Original::Earlier(id) => of_earlier.get(&id),
+                    Original::InBatch(place) => of_batch.get(&place),
+                }?;
+                Some(Redirect {
+                    offset_delta,
+                    original,
+                    due,
+                })
+            });
         Ok(redirects.collect())
     }
 

@@ -132,12 +132,19 @@ impl ProducedBatch<'_> {
         let mut rules = self.rules.clone();
         rules.held_overdue.unfired = unfired;
         let checked = records::check_produce(records, &rules)?;
-        let batch = ProducedBatch { rules: &rules, ..*self };
+        let batch = ProducedBatch {
+            rules: &rules,
+            ..*self
+        };
         // The box keeps the future of all other batches small.
         Box::pin(batch.append_checked(checked, deadline)).await
     }
 
-    async fn append_checked(&self, checked: Checked, deadline: Instant) -> Result<Option<AppendedBatch>, ProduceError> {
+    async fn append_checked(
+        &self,
+        checked: Checked,
+        deadline: Instant,
+    ) -> Result<Option<AppendedBatch>, ProduceError> {
         if let Some(held) = &checked.held {
             self.partition.count_dropped_copies(held.late_copies);
             if let Some(why) = &held.set_aside {
@@ -170,9 +177,13 @@ impl ProducedBatch<'_> {
             return Ok(Attempt::Full(error));
         }
         let (held, duplicates) = (accepted.held(), accepted.duplicates);
-        let changes_timers = held > 0 || !accepted.cancels.is_empty() || !accepted.redirects.is_empty();
+        let changes_timers =
+            held > 0 || !accepted.cancels.is_empty() || !accepted.redirects.is_empty();
         let origin = Origin::Client { guard: self.guard };
-        match self.partition.append_with_report(accepted, origin, once, self.now) {
+        match self
+            .partition
+            .append_with_report(accepted, origin, once, self.now)
+        {
             Ok((unit, report)) => Ok(Attempt::Appended(AppendedBatch {
                 unit,
                 records: count - i32::try_from(duplicates).unwrap_or(count),

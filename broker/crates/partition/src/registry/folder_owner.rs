@@ -145,6 +145,8 @@ mod tests {
         };
         let topic = |name: &str, partitions: usize| {
             Arc::new(Topic {
+                forgot_ended: None,
+                grown_ms: None,
                 level: peers::level::Level::FIRST,
                 name: name.into(),
                 id: TopicId::from_u128(partitions as u128),

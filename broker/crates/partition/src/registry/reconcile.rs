@@ -6,7 +6,10 @@
 use std::{
     collections::BTreeSet,
     path::Path,
-    sync::{Arc, atomic::{AtomicBool, Ordering}},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
 };
 
 use metadata::{Image, Topic};

@@ -82,7 +82,9 @@ impl Registry {
             let now = self.options.clock.wall();
             let (needed, start) = (needed(&partition), partition.offsets().log_start);
             partition.set_needed(needed);
-            if let Err(error) = (partition.forget_ended(now)).and_then(|()| partition.forget_redirects(now)) {
+            if let Err(error) =
+                (partition.forget_ended(now)).and_then(|()| partition.forget_redirects(now))
+            {
                 warn!(topic = %partition.topic, partition = partition.key.index, %error, "cannot forget ended schedules; the next retention check tries again");
             }
             let disk = || self.disk_space();

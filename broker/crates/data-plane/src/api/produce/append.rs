@@ -11,7 +11,9 @@ use kafka_compat::{
         protocol::StrBytes,
     },
     record_headers::Arrival,
-    records::{Checked, CheckedKeys, HeldOverdue, RecordRules, Refusal, ScheduleRules, check_produce},
+    records::{
+        Checked, CheckedKeys, HeldOverdue, RecordRules, Refusal, ScheduleRules, check_produce,
+    },
 };
 use metadata::{PartitionState, Topic};
 use partition::{AppendedBatch, Partition, ProduceError, ProducedBatch, Slot};
@@ -195,17 +197,16 @@ async fn append_records(
             registry: &broker.registry,
             partition,
             config,
-            rules: &rules(
-                request,
-                (topic, partition),
-                config,
-                now,
-            ),
+            rules: &rules(request, (topic, partition), config, now),
             guard,
             acks_all: request.acks == ACKS_ALL,
             now,
         };
-        if let Some(result) = batch.append(records.clone(), request.deadline).await.transpose() {
+        if let Some(result) = batch
+            .append(records.clone(), request.deadline)
+            .await
+            .transpose()
+        {
             return (now, result);
         }
     }
@@ -301,7 +302,8 @@ fn rules(
         is_upgraded: request.is_upgraded,
         has_cancel_level: partition.held().has_cancel_level(),
         held_overdue: HeldOverdue {
-            from: (settings.backup.restore_pending.then_some(DueTime(i64::MIN))).or_else(|| partition.holds_overdue_from()),
+            from: (settings.backup.restore_pending.then_some(DueTime(i64::MIN)))
+                .or_else(|| partition.inbox_wait().holds_overdue_from()),
             unfired: Vec::new(),
         },
         schedules: Some(ScheduleRules {

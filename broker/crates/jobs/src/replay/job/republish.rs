@@ -1,11 +1,9 @@
 //! Changes replayed records for the target: their headers, partition and batch. These functions are pure.
 
 use bytes::Bytes;
-use kafka_compat::{
-    partitioner::partition_for_key,
-    record_headers::{
-        APPLIED, DELIVER_AFTER, DELIVER_AT, DELIVER_BY, DELIVER_SPREAD, PREFIX, SCHEDULE_KEY,
-    },
+use common::partitioner::Partitioner;
+use kafka_compat::record_headers::{
+    APPLIED, DELIVER_AFTER, DELIVER_AT, DELIVER_BY, DELIVER_SPREAD, PREFIX, SCHEDULE_KEY,
 };
 use metadata::{JobDeliver, JobSpec};
 use storage::{
@@ -24,7 +22,7 @@ const THOUSAND: i64 = 1_000;
 pub(super) fn partition_of(spec: &JobSpec, replayed: &Replayed, count: usize) -> usize {
     let key = replayed.record.key.as_deref().filter(|_| spec.by_key);
     match key {
-        Some(key) => partition_for_key(key, count),
+        Some(key) => Partitioner::Java.partition(key, count),
         None => replayed.partition.unsigned_abs() as usize % count.max(1),
     }
 }

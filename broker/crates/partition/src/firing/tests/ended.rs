@@ -25,7 +25,7 @@ fn deliveries_of_upsert(world: &mut World, now: i64) -> usize {
 }
 
 /// Opens the partition from its log alone, without timer files and schedule keys.
-fn new_replica(world: World, now: i64) -> World {
+pub(super) fn new_replica(world: World, now: i64) -> World {
     let disk = world.disk.kill();
     drop(world);
     let files = disk.files().into_keys();
@@ -35,7 +35,7 @@ fn new_replica(world: World, now: i64) -> World {
     World::open(disk, now, &[]).unwrap()
 }
 
-fn remembered(world: &World) -> u64 {
+pub(super) fn remembered(world: &World) -> u64 {
     world.partition.held().stored_size().records - world.partition.held().size().records
 }
 
@@ -53,6 +53,21 @@ async fn an_ended_schedule_is_remembered_until_a_cancel() {
     assert_eq!(deliveries_of_upsert(&mut world, T0 + 2 * DAY), 2);
     assert!(change(&world, KeyChange::Cancel));
     assert_eq!(deliveries_of_upsert(&mut world, T0 + 3 * DAY), 2);
+}
+
+#[tokio::test]
+async fn a_topic_that_forgets_starts_an_ended_schedule_again() {
+    let mut world = World::new();
+    assert_eq!(deliveries_of_upsert(&mut world, T0), 2);
+    let forgets = [("chronos.schedule.ended", "forget")];
+    let (disk, keys) = (world.disk.kill(), Arc::clone(&world.keys));
+    drop(world);
+    let mut world = World::open_with(disk, T0 + HOUR, &forgets, keys).unwrap();
+    assert_eq!(remembered(&world), 1);
+    for hours in 1..3 {
+        assert_eq!(deliveries_of_upsert(&mut world, T0 + hours * HOUR), 2);
+        assert_eq!(remembered(&world), 0);
+    }
 }
 
 #[tokio::test]

@@ -7,6 +7,7 @@ mod crowded;
 mod ended;
 mod model;
 mod recurring;
+mod redirects;
 mod transactional;
 mod waiting;
 
@@ -837,4 +838,38 @@ async fn ten_thousand_cancels_then_the_rest_fires() {
     world.tick(T0 + 10);
     let odd: Vec<i64> = (1..20_000).step_by(2).collect();
     assert_eq!(world.fired_ids(), odd);
+}
+
+#[tokio::test]
+async fn the_due_times_of_unfired_records_are_known() {
+    let mut world = World::new();
+    world.hold_many(&[T0 + 10, T0 + 30, T0 + HOUR]);
+    let unfired = |world: &World| {
+        let asked = [T0 + 30, T0 + 5, T0 + 20, T0 + 10].map(DueTime);
+        world.partition.held().unfired_among(&asked)
+    };
+    assert_eq!(unfired(&world), [T0 + 10, T0 + 30].map(DueTime));
+    world.tick(T0 - 1_000);
+    assert_eq!(unfired(&world), [T0 + 10, T0 + 30].map(DueTime));
+    world.tick(T0 + 1_000);
+    assert_eq!(unfired(&world), []);
+}
+
+#[tokio::test]
+async fn a_key_from_before_a_time_is_found_until_it_is_replaced() {
+    let mut world = World::new();
+    let hold = |world: &World, key: &str| {
+        let headers = vec![
+            ("chronos-schedule-key", key.to_owned()),
+            ("chronos-deliver-after", "1d".to_owned()),
+        ];
+        world.produce(&[(headers, "v")]).unwrap();
+    };
+    let grown = TimestampMs(T0 + HOUR);
+    hold(&world, "b");
+    world.tick(T0 + 2 * HOUR);
+    hold(&world, "a");
+    assert!(world.partition.holds_key_from_before(grown).unwrap());
+    hold(&world, "b");
+    assert!(!world.partition.holds_key_from_before(grown).unwrap());
 }

@@ -31,7 +31,7 @@ fn a_commit_keeps_held_records_and_an_abort_drops_them() {
     );
     for id in [kept, late, dropped] {
         let held = world.partition.held().get(ScheduleId(id)).unwrap();
-        assert!(matches!(held, Held::NotFound), "{held:?}");
+        assert!(matches!(held, Held::Pending(_)), "{held:?}");
     }
     world.end(2, Abort);
     world.end(1, Commit);
@@ -47,6 +47,41 @@ fn a_commit_keeps_held_records_and_an_abort_drops_them() {
     assert_eq!(fired, [kept, late]);
     world = world.restarted(T0 + 5_001);
     assert_eq!(world.pending(), 0);
+}
+
+/// A commit is acked before its marker is written.
+#[test]
+fn a_cancel_before_the_marker_wins_also_on_a_replica() {
+    for (marker, has_level, restarts) in [
+        (Commit, true, false),
+        (Commit, true, true),
+        (Abort, true, true),
+        (Commit, false, true),
+    ] {
+        let mut world = World::new();
+        world.partition.held().set_cancel_level(has_level);
+        let ids = [0, 1].map(|sequence| hold_in(&world, 1, sequence, T0 + 100));
+        let cancel = vec![("chronos-cancel", ids[0].to_string())];
+        world.produce(&[(cancel, "")]).unwrap();
+        if restarts {
+            world = world.restarted(T0);
+        }
+        world.end(1, marker);
+        if restarts {
+            world = world.restarted(T0);
+        }
+        world.tick(T0 + 1_000);
+        let expected = match marker {
+            Abort => &[],
+            Commit if has_level => &ids[1..],
+            // Replicas of release 0.3.0 would ignore the cancel.
+            Commit => &ids,
+        };
+        assert_eq!(
+            (world.delivered_ids().as_slice(), world.pending()),
+            (expected, 0)
+        );
+    }
 }
 
 #[test]

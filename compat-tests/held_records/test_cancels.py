@@ -1,0 +1,177 @@
+"""A cancel that is acked in time wins, and one that cannot is reported. The load `timers` of the torture checks the same under faults."""
+
+from __future__ import annotations
+
+import json
+import urllib.request
+from pathlib import Path
+from typing import Any
+
+import pytest
+from confluent_kafka import KafkaError
+
+from backups.steps import ctl, values
+from harness.clients import CONNECT_AT_ONCE, create_topic, producer
+from harness.cluster import Cluster
+from harness.commands import rows
+from harness.node import Node
+from harness.waiting import WAIT_S, now_ms, wait_until
+
+from .test_copied_headers import AFTER, ID, KEY, fail_over, held, send
+
+AT, CANCEL = "chronos-deliver-at", "chronos-cancel"
+
+
+def offsets(kafka: str, topic: str, *batch: tuple[str, dict[str, str]]) -> list[int]:
+    """Sends values with headers as one batch. Returns the offsets of their acks."""
+    client, acked = producer(kafka, **CONNECT_AT_ONCE, **{"linger.ms": 200}), []
+    client.list_topics(topic, WAIT_S)
+    for value, headers in batch:
+        client.produce(topic, value, partition=0, headers=headers, on_delivery=lambda error, message: acked.append(error or message.offset()))
+    assert not client.flush(WAIT_S)
+    return acked
+
+
+def send_keys(kafka: str, topic: str, headers: dict[str, str], keys: int = 60, **settings: Any) -> list[KafkaError | None]:
+    """Sends a record for each of many schedule keys, placed by the client."""
+    client, errors = producer(kafka, **{"enable.idempotence": False, **settings}), []
+    client.list_topics(topic, WAIT_S)
+    for key in (f"order-{number}" for number in range(keys)):
+        client.produce(topic, "v", key, headers={KEY: key, **headers}, on_delivery=lambda error, _: errors.append(error))
+    assert not client.flush(WAIT_S)
+    return errors
+
+
+def misplaced(node: Node, topic: str) -> str:
+    """Returns what the health check says about the keys of a topic."""
+    problems = json.loads(node.ctl("rpc", "ClusterService/GetHealth", "{}").stdout).get("problems", [])
+    return " ".join(problem["message"] for problem in problems if (problem["reason"], problem["subject"]) == ("KEYS_MISPLACED", topic))
+
+
+def test_the_ack_of_a_resend_names_the_original(cluster: Cluster, name: str) -> None:
+    create_topic(cluster.bootstrap, name)
+    a, b, c = ((value, {ID: value, AFTER: "1h"}) for value in "abc")
+    (original,) = offsets(cluster.bootstrap, name, a)
+    _, of_a, _, of_c = offsets(cluster.bootstrap, name, b, a, c, c)
+    assert of_a != original and [row["value"] for row in held(cluster, name)] == ["a", "b", "c"]
+    fail_over(cluster, name)
+    assert rows(cluster, "schedule", "get", "-t", name, of_a)[0]["schedule_id"] == original
+    assert not any(send(cluster, name, ("", {CANCEL: str(of_a)})))
+    rows(cluster, "schedule", "cancel", "-t", name, of_c)
+    assert [row["value"] for row in held(cluster, name)] == ["b"]
+
+
+def test_a_cancel_reaches_a_record_before_its_marker(cluster: Cluster, name: str) -> None:
+    create_topic(cluster.bootstrap, name)
+    client, ids = producer(cluster.bootstrap, **{"transactional.id": name}), []
+    client.init_transactions(WAIT_S)
+    client.begin_transaction()
+    for value in "by header", "by call", "kept":
+        client.produce(name, value, headers={AFTER: "1h"}, on_delivery=lambda _, message: ids.append(message.offset()))
+    assert not client.flush(WAIT_S)
+    assert not held(cluster, name)
+    assert "has not ended" in cluster.nodes[0].ctl("schedule", "get", "-t", name, str(ids[0])).stderr
+    assert not any(send(cluster, name, ("", {CANCEL: str(ids[0])})))
+    rows(cluster, "schedule", "cancel", "-t", name, ids[1])
+    fail_over(cluster, name)
+    client.commit_transaction(WAIT_S)
+    # The list waits for the marker.
+    assert [row["value"] for row in held(cluster, name)] == ["kept"]
+
+
+def test_producers_with_different_partitioners_are_reported_or_refused(cluster: Cluster, name: str) -> None:
+    node, java = cluster.nodes[0], {"client.id": "shop", "partitioner": "murmur2_random"}
+    create_topic(cluster.bootstrap, name, 6)
+    assert not any(send_keys(cluster.bootstrap, name, {AFTER: "1h"}, **java))
+    assert not misplaced(node, name)
+    assert not any(send_keys(cluster.bootstrap, name, {CANCEL: "key"}, **{"client.id": "billing"}))
+    report = wait_until("the producers are reported", lambda: misplaced(node, name), WAIT_S, 0.2)
+    assert "java by 'shop'; librdkafka by 'billing'" in report
+    wait_until("a node may stop", lambda: node.ctl("cluster", "can-stop", "1").returncode == 0, WAIT_S, 0.2)
+
+    rows(cluster, "topic", "alter", name, "-c", "chronos.schedule.partitioner=java")
+    wait_until("a misplaced cancel is refused", lambda: any(send_keys(cluster.bootstrap, name, {CANCEL: "key"})), WAIT_S)
+    assert not any(send_keys(cluster.bootstrap, name, {CANCEL: "key"}, **java))
+    assert not held(cluster, name) and not misplaced(node, name)
+    # The command follows the setting.
+    for key in "abcdef":
+        rows(cluster, "produce", name, "-k", key, "-v", "v", "-H", f"{KEY}={key}", "--deliver-after", "1h")
+    assert len(held(cluster, name)) == 6
+
+
+def test_one_missed_cancel_and_added_partitions_are_reported(node: Node) -> None:
+    for topic in "missed", "everywhere", "grown":
+        create_topic(node.kafka, topic, 2)
+        ctl(node, "produce", topic, "-p", 0, "-s", "k", "-v", "v", "--deliver-after", "1h")
+    for topic, partition in ("everywhere", 1), ("everywhere", 0), ("missed", 1):
+        ctl(node, "produce", topic, "-p", partition, "-s", "k", "-v", "", "-H", f"{CANCEL}=key")
+    ctl(node, "topic", "alter", "grown", "--partitions", 3)
+    assert "partitions were added" in wait_until("the growth is reported", lambda: misplaced(node, "grown"), WAIT_S, 0.2)
+    ctl(node, "schedule", "cancel", "-t", "grown", "-s", "k")
+    assert "partition 0 still holds its key" in wait_until("the cancel is reported", lambda: misplaced(node, "missed"), WAIT_S, 0.2)
+    assert not misplaced(node, "everywhere") and not misplaced(node, "grown")
+
+
+def test_commands_report_what_has_happened(node: Node) -> None:
+    create_topic(node.kafka, "t", config={"chronos.invalid.headers": "set-aside"})
+    later, cancel = ("-s", "k", "--message-id", "1", "--deliver-after", "1h"), ("-s", "k", "-H", f"{CANCEL}=key")
+    for options, effect in (
+        (later, "held"),
+        (later, "duplicate"),
+        (cancel, "cancelled"),
+        (cancel, "not_found"),
+        (("--deliver-at", now_ms() - 1000), "delivered"),
+        (("-H", f"chronos-deliver-by={now_ms() - 1000}"), "dropped"),
+        (("-H", f"{AT}=soon"), "set_aside"),
+        (("-s", "once", "--repeat", "@every 1s", "--count", 1), "held"),
+    ):
+        (row,) = ctl(node, "produce", "t", "-v", effect, *options)
+        assert (row["effect"], row["held"]) == (effect, effect == "held")
+    wait_until("the schedule ends", lambda: values(node, "t") == ["delivered", "held"], WAIT_S, 0.2)
+    upsert = ("schedule", "upsert", "-t", "t", "-s", "once", "-v", "again", "--repeat", "@every 1s", "--count", "1")
+    assert "the schedule has ended" in node.ctl(*upsert).stderr
+    metrics = urllib.request.urlopen(f"http://{node.http}/metrics", timeout=WAIT_S).read().decode()
+    for counter in "cancels_not_found", "ended_upserts":
+        assert f'chronos_schedule_{counter}_total{{topic="t"}} 1\n' in metrics
+    ctl(node, "topic", "alter", "t", "-c", "chronos.schedule.ended=forget")
+    ctl(node, *upsert)
+    wait_until("the schedule starts again", lambda: values(node, "t")[2:] == ["again"], WAIT_S, 0.2)
+
+
+def test_an_overdue_record_does_not_overtake_one_with_its_time(node: Node) -> None:
+    create_topic(node.kafka, "t", config={"chronos.schedule.max.deliveries.per.second": "0"})
+    due_ms = now_ms() + 1500
+    assert ctl(node, "produce", "t", "-v", "first", "--deliver-at", due_ms)[0]["effect"] == "held"
+    wait_until("the time has passed", lambda: now_ms() > due_ms, WAIT_S)
+    offsets(node.kafka, "t", ("second", {AT: str(due_ms)}), ("other", {AT: str(due_ms - 1)}))
+    ctl(node, "topic", "alter", "t", "-c", "chronos.schedule.max.deliveries.per.second=1000")
+    wait_until("all arrive in order", lambda: values(node, "t") == ["other", "first", "second"], WAIT_S, 0.2)
+
+
+def test_an_id_of_the_source_of_a_copy_cancels_nothing(node: Node, scratch: Path) -> None:
+    with Node(scratch / "source", scratch / "source.log") as source:
+        for each in source, node:
+            create_topic(each.kafka, "t")
+        ids = offsets(source.kafka, "t", *((value, {AFTER: "1h"}) for value in "abc"))
+        ctl(node, "schedule", "copy", "-t", "t", "--source", source.grpc)
+    offsets(node.kafka, "t", *(("", {CANCEL: str(old)}) for old in ids))
+    assert [row["value"] for row in ctl(node, "schedule", "list", "-t", "t")] == ["a", "b", "c"]
+
+
+@pytest.mark.parametrize("waits", [True, False])
+def test_a_cancel_in_the_inbox_wins_while_the_job_is_paused(node: Node, scratch: Path, waits: bool) -> None:
+    with Node(scratch / "source", scratch / "source.log") as source:
+        create_topic(source.kafka, "t", config={"chronos.schedule.enable": "false"})
+        ctl(node, "pull", "start", "t", "--from", source.kafka, *([] if waits else ["--wait-for-inbox=false"]))
+        offsets(source.kafka, "t", *((key, {KEY: key, AFTER: "1h"}) for key in ("paid", "unpaid")))
+        listed = wait_until("both are held", lambda: len(found := node.rows("schedule", "list", "-t", "t")) == 2 and found, WAIT_S, 0.2)
+        ctl(node, "pull", "pause", "t")
+        wait_until("the job is paused", lambda: "paused" in str(node.rows("pull", "status", "t")), WAIT_S, 0.2)
+        versions = ((f"version {number}", {KEY: "draft", AT: str(now_ms() - 1000)}) for number in range(5))
+        offsets(source.kafka, "t", ("", {KEY: "paid", CANCEL: "key"}), *versions)
+        ctl(node, "schedule", "fire", "-t", "t", *(row["schedule_id"] for row in listed))
+        (status,) = ctl(node, "pull", "status", "t")
+        assert status["deliveries_wait"] == waits and ("--wait-for-inbox" in str(status)) != waits
+        expected = ["version 4", "unpaid"] if waits else ["paid", "unpaid", *(f"version {number}" for number in range(5))]
+        ctl(node, "pull", "resume", "t")
+        wait_until(f"{expected} arrive", lambda: values(node, "t") == expected, WAIT_S, 0.2)

@@ -1,6 +1,6 @@
 //! A producer that learns what the node has done with each record, and the node's message if it refuses one. librdkafka returns neither.
 //!
-//! It has one batch in flight, and repeats a batch only if the broker has answered that it does not lead the partition.
+//! It has one batch in flight, and repeats a batch only if the broker has answered that it does not lead the partition, and has not appended the batch.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -183,8 +183,14 @@ impl Producer {
                 .into_iter()
                 .flat_map(|topic| topic.partition_responses);
             let response = partitions.next().context("the response is empty")?;
+            let code = Code(response.error_code);
+            let is_appended = response.unknown_tagged_fields.contains_key(&effect::TAG);
+            ensure!(
+                code.error().is_none() || !is_appended,
+                "the record may or may not be stored: {code}"
+            );
             let has_other_leader = matches!(
-                Code(response.error_code).error(),
+                code.error(),
                 Some(
                     Kafka::NotLeaderOrFollower
                         | Kafka::LeaderNotAvailable

@@ -1,10 +1,14 @@
 //! What the node has done with a produced record.
 //!
 //! An ack of Kafka has only an offset. A client that puts the tagged field [`TAG`] into its Produce request gets the same field in the response of each
-//! partition, with one byte for each record. Other brokers ignore the field.
+//! partition, with one byte for each record. Beside an error, the field says that the records were appended, and may still be committed. Other
+//! brokers ignore the field.
 
 /// The number of the tagged field. Kafka's own numbers are far lower.
 pub const TAG: i32 = 10_000;
+
+/// The error message for a batch that is not stored because the disk is full, or has only its reserve left.
+pub const DISK_FULL: &str = "the disk of the leader is full";
 
 /// The effect of a record. The numbers are a part of the protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -5,7 +5,7 @@ and the share groups, schedules and forward job of `make torture`.
 
 While both releases run, each hands the controller's role over to the other, and sends it a snapshot. One node goes back and is upgraded again.
 `finish-upgrade` is refused while an old node is there. Afterwards the old binary is refused.
-upgrade_headers.py checks what `finish-upgrade` changes.
+upgrade_level.py checks what `finish-upgrade` changes.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ import pytest
 from confluent_kafka import KafkaError
 
 from backups.steps import back_up, folder_settings, restored, values
-from cluster import upgrade_headers
+from cluster import upgrade_level
 from cluster.loads import FlushedTransactions, Records
 from cluster.nemesis import PARTS, run_parts
 from cluster.scenarios import Run
@@ -52,8 +52,10 @@ HAND_OVER_ATTEMPTS = 4
 REASON = re.compile(r"\b(level|release|upgrade|version)", re.IGNORECASE)
 # The load counts these errors of transactional producers and continues, because it is made for crashes.
 CLIENT_ERRORS = ("had to abort", "producers replaced")
-# The topics for copies, by when they are created.
-OF_LAST_RELEASE, BEFORE_FINISH, AFTER_FINISH = "of-last-release", "before-finish", "after-finish"
+# The topics for the checks of the level, by when they are created.
+OF_LAST_RELEASE, BEFORE_FINISH = "of-last-release", "before-finish"
+# Release 0.2.0.
+OF_LEVEL_2 = "bb844d0c"
 
 
 class KeptSchedules(Schedules):
@@ -177,21 +179,16 @@ class Upgrade:
     def new_level_is_unused(self, topic: str) -> None:
         """Expects that each node treats a topic as the last release does."""
         for node in self.cluster.nodes:
-            upgrade_headers.expect_settings_refused(node, topic, is_new=node.binary == self.new)
-        upgrade_headers.expect_copies(self.cluster, {topic: 1})
-        self.say(f"all nodes refuse the new settings, and {topic} drops copies")
+            upgrade_level.expect_settings_refused(node, topic, is_new=node.binary == self.new)
+        assert upgrade_level.held_after_cancels_of_resends(self.cluster, topic) == len(PARTITIONS)
+        self.say(f"all nodes refuse the new settings, and {topic} has no redirects")
 
     def new_level_is_used(self) -> None:
-        """Expects that only a new topic keeps copies, until the setting of an old one is changed."""
-        first, second, third = self.cluster.nodes
-        probes.create_topic(first, AFTER_FINISH, is_spread=True)
-        upgrade_headers.expect_copies(self.cluster, {OF_LAST_RELEASE: 1, BEFORE_FINISH: 1, AFTER_FINISH: 2})
-        named = {problem["subject"] for problem in probes.health(first)[1] if problem["reason"] == "COPIES_DROPPED"}
-        assert named == {OF_LAST_RELEASE, BEFORE_FINISH}, f"health names these topics that drop copies: {named}"
-        upgrade_headers.expect_settings_accepted(second, OF_LAST_RELEASE)
-        upgrade_headers.expect_settings_accepted(third, BEFORE_FINISH)
-        upgrade_headers.expect_copies(self.cluster, {OF_LAST_RELEASE: 2, BEFORE_FINISH: 2})
-        self.say("a new topic keeps copies; old ones drop them, and health names them, until their setting is changed")
+        """Expects that existing topics have the features of the new level."""
+        for node, topic in zip(self.cluster.nodes, (OF_LAST_RELEASE, BEFORE_FINISH)):
+            assert upgrade_level.held_after_cancels_of_resends(self.cluster, topic) == 0
+            upgrade_level.expect_settings_accepted(node, topic)
+        self.say("the id of a resent record cancels it, and the new settings are accepted")
 
     def finish(self) -> None:
         """Finishes the upgrade."""
@@ -276,9 +273,9 @@ def upgrade(cluster: Cluster, old: str, resources: contextlib.ExitStack) -> list
     return wrong
 
 
-def last_release() -> str:
-    """Returns the path of the node of the last release."""
-    return subprocess.check_output([REPOSITORY / "scripts/released.sh"], text=True).strip() + "/chronosdb"
+def release(*commit: str) -> str:
+    """Returns the path of the node of a release, by default of the last one."""
+    return subprocess.check_output([REPOSITORY / "scripts/released.sh", *commit], text=True).strip() + "/chronosdb"
 
 
 @pytest.mark.long(target="test-upgrade")
@@ -286,7 +283,7 @@ def test_order_pauses_fetch_limits_and_backups_need_a_finished_upgrade(scratch: 
     settings = {"chronos.share.key.concurrency": "1", "chronos.share.paused": "true", "chronos.share.fetch.max.records": "2"}
     cluster = Cluster(scratch, ["share.coordinator.state.topic.num.partitions=1"])
     for node in cluster.nodes:
-        node.binary = last_release()
+        node.binary = release(OF_LEVEL_2)
     with cluster:
         cluster.formed()
         for node in cluster.nodes:
@@ -294,21 +291,21 @@ def test_order_pauses_fetch_limits_and_backups_need_a_finished_upgrade(scratch: 
             node.binary = binary()
             node.settings += folder_settings(scratch)
             node.start()
-        wait_until("backups wait", lambda: upgrade_headers.ADVICE in refusal(cluster, "backup", "now"), CHANGE_S)
+        wait_until("backups wait", lambda: upgrade_level.ADVICE in refusal(cluster, "backup", "now"), CHANGE_S)
         rows(cluster, "topic", "create", name, "-p", 1)
         for key in "aabc":
             rows(cluster, "produce", name, "-k", key, "-v", "v")
         worker = Worker(cluster, name).configure(auto_offset_reset="earliest").join()
         for node in cluster.nodes:
             for setting, value in settings.items():
-                code, why = upgrade_headers.alter(node, name, {setting: value}, GROUP)
-                assert code == KafkaError.INVALID_CONFIG and f"{setting} needs level 3" in why and upgrade_headers.ADVICE in why
+                code, why = upgrade_level.alter(node, name, {setting: value}, GROUP)
+                assert code == KafkaError.INVALID_CONFIG and f"{setting} needs level 3" in why and upgrade_level.ADVICE in why
         for command in ("setup", name, "--per-key", "1"), ("pause", name), ("setup", name, "--per-fetch", "2"):
-            assert upgrade_headers.ADVICE in refusal(cluster, "group", *command)
+            assert upgrade_level.ADVICE in refusal(cluster, "group", *command)
 
-        assert rows(cluster, "cluster", "finish-upgrade") == [{"level": 3, "previous_level": 2}]
+        assert rows(cluster, "cluster", "finish-upgrade") == [{"level": 4, "previous_level": 2}]
         leader = cluster.leader(name)
-        wait_until("the settings are accepted", lambda: not upgrade_headers.alter(leader, name, settings, GROUP)[0], CHANGE_S)
+        wait_until("the settings are accepted", lambda: not upgrade_level.alter(leader, name, settings, GROUP)[0], CHANGE_S)
         assert not worker.fetch(wait_ms=1000)
         rows(cluster, "group", "resume", name)
         assert [worker.take(), worker.take(), worker.fetch()] == [{0: 1, 2: 1}, {3: 1}, {}]
@@ -323,7 +320,7 @@ def test_order_pauses_fetch_limits_and_backups_need_a_finished_upgrade(scratch: 
 @pytest.mark.alone
 def test_an_upgrade_under_load_gives_clients_no_error(scratch: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     need_kafka()
-    old = last_release()
+    old = release()
     monkeypatch.setenv("RUST_LOG", LOG_LEVELS)
     cluster = Cluster(scratch, cuttable=True)
     for node in cluster.nodes:

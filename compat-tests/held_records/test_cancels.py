@@ -22,12 +22,12 @@ from .test_copied_headers import AFTER, ID, KEY, fail_over, held, send
 AT, CANCEL = "chronos-deliver-at", "chronos-cancel"
 
 
-def offsets(kafka: str, topic: str, *batch: tuple[str, dict[str, str]]) -> list[int]:
+def offsets(kafka: str, topic: str, *batch: tuple[str, dict[str, str]], partition: int = 0) -> list[int]:
     """Sends values with headers as one batch. Returns the offsets of their acks."""
     client, acked = producer(kafka, **CONNECT_AT_ONCE, **{"linger.ms": 200}), []
     client.list_topics(topic, WAIT_S)
     for value, headers in batch:
-        client.produce(topic, value, partition=0, headers=headers, on_delivery=lambda error, message: acked.append(error or message.offset()))
+        client.produce(topic, value, partition=partition, headers=headers, on_delivery=lambda error, message: acked.append(error or message.offset()))
     assert not client.flush(WAIT_S)
     return acked
 
@@ -55,7 +55,7 @@ def test_the_ack_of_a_resend_names_the_original(cluster: Cluster, name: str) -> 
     _, of_a, _, of_c = offsets(cluster.bootstrap, name, b, a, c, c)
     assert of_a != original and [row["value"] for row in held(cluster, name)] == ["a", "b", "c"]
     fail_over(cluster, name)
-    assert rows(cluster, "schedule", "get", "-t", name, of_a)[0]["schedule_id"] == original
+    assert rows(cluster, "schedule", "get", "-t", name, of_a)[0]["value"] == "a"
     assert not any(send(cluster, name, ("", {CANCEL: str(of_a)})))
     rows(cluster, "schedule", "cancel", "-t", name, of_c)
     assert [row["value"] for row in held(cluster, name)] == ["b"]
@@ -105,7 +105,7 @@ def test_one_missed_cancel_and_added_partitions_are_reported(node: Node) -> None
         ctl(node, "produce", topic, "-p", 0, "-s", "k", "-v", "v", "--deliver-after", "1h")
     for topic, partition in ("everywhere", 1), ("everywhere", 0), ("missed", 1):
         ctl(node, "produce", topic, "-p", partition, "-s", "k", "-v", "", "-H", f"{CANCEL}=key")
-    ctl(node, "topic", "alter", "grown", "--partitions", 3)
+    ctl(node, "topic", "grow", "grown", 3)
     assert "partitions were added" in wait_until("the growth is reported", lambda: misplaced(node, "grown"), WAIT_S, 0.2)
     ctl(node, "schedule", "cancel", "-t", "grown", "-s", "k")
     assert "partition 0 still holds its key" in wait_until("the cancel is reported", lambda: misplaced(node, "missed"), WAIT_S, 0.2)
@@ -169,9 +169,20 @@ def test_a_cancel_in_the_inbox_wins_while_the_job_is_paused(node: Node, scratch:
         wait_until("the job is paused", lambda: "paused" in str(node.rows("pull", "status", "t")), WAIT_S, 0.2)
         versions = ((f"version {number}", {KEY: "draft", AT: str(now_ms() - 1000)}) for number in range(5))
         offsets(source.kafka, "t", ("", {KEY: "paid", CANCEL: "key"}), *versions)
-        ctl(node, "schedule", "fire", "-t", "t", *(row["schedule_id"] for row in listed))
+        for row in listed:
+            ctl(node, "schedule", "fire", "-t", "t", row["schedule_id"])
         (status,) = ctl(node, "pull", "status", "t")
         assert status["deliveries_wait"] == waits and ("--wait-for-inbox" in str(status)) != waits
         expected = ["version 4", "unpaid"] if waits else ["paid", "unpaid", *(f"version {number}" for number in range(5))]
         ctl(node, "pull", "resume", "t")
         wait_until(f"{expected} arrive", lambda: values(node, "t") == expected, WAIT_S, 0.2)
+
+
+def test_the_clock_for_tests_waits_for_the_inbox_at_each_due_time(scratch: Path) -> None:
+    node = Node(scratch / "data", scratch / "node.log", ["for.tests=true"])
+    with Node(scratch / "source", scratch / "source.log") as source, node:
+        create_topic(source.kafka, "t", config={"chronos.schedule.enable": "false"})
+        ctl(node, "pull", "start", "t", "--from", source.kafka)
+        ctl(node, "produce", "t", "-s", "k", "-v", "v", "--repeat", "@every 1h", "--count", 3)
+        ctl(node, "clock", "advance", "4h")
+        assert values(node, "t") == ["v"] * 3

@@ -29,22 +29,24 @@ pub(crate) fn split_zone(text: &str) -> (Option<&str>, &str) {
 }
 
 /// Refuses a list, range or step that lacks a value on one side. A stray space does that, and moves the other fields: `* /5 * * * *` would
-/// be each second of each fifth minute. After other fields than `*`, `/5` is Quartz's spelling of `0/5`.
+/// be each second of each fifth minute. Unless it follows `*` or a range, `/5` is Quartz's spelling of `0/5`.
 pub(crate) fn check_spaces(text: &str) -> Result<(), String> {
     let (_, text) = split_zone(text.trim());
     let is_path = |field: &str| {
         let name = field.strip_prefix('/');
         name.is_some_and(|name| name.starts_with(char::is_alphabetic))
     };
-    let is_cut = |entry: &str, follows_star: bool| {
+    let is_cut = |entry: &str, follows_range: bool| {
         entry.is_empty()
             || entry.starts_with('-')
-            || entry.starts_with('/') && follows_star
+            || entry.starts_with('/') && follows_range
             || entry.ends_with(['/', '-'])
     };
     let previous = std::iter::once("").chain(text.split_whitespace());
     let cut = (text.split_whitespace().zip(previous)).find(|(field, previous)| {
-        !is_path(field) && (field.split(',')).any(|entry| is_cut(entry, *previous == "*"))
+        !is_path(field)
+            && (field.split(','))
+                .any(|entry| is_cut(entry, *previous == "*" || previous.contains('-')))
     });
     match cut.map(|(field, _)| field) {
         Some(field) if !text.starts_with('@') => Err(format!(

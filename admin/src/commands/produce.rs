@@ -171,9 +171,9 @@ impl<'a> Sender<'a> {
         let (args, partitioner) = (self.args, self.partitioner);
         let key = args.key.as_deref().map(OsStrExt::as_bytes);
         let key = key.filter(|key| !key.is_empty() || partitioner != Partitioner::Librdkafka);
+        // Without a key, any partition is right. A retry needs the same one, which knows its message id.
+        let random = Uuid::new_v4();
         let place = |count: usize| {
-            // Without a key, any partition is right.
-            let random = Uuid::new_v4();
             let index = partitioner.partition(key.unwrap_or(random.as_bytes()), count);
             args.partition.unwrap_or(i32::try_from(index).unwrap_or(0))
         };

@@ -20,7 +20,7 @@ topic alter | name config reset dry-run | | t -c a=b
 topic grow | name partitions dry-run | | t 2
 topic trim | name partition before dry-run | | t -p 0 --before 1
 topic offsets | name time partition | | t --time 0
-produce | topic value file key partition header deliver-at deliver-after deliver-spread deliver-by schedule-key repeat zone until count jitter missed message-id | deliver-after+deliver-at file+value deliver-spread+repeat deliver-by+repeat | t -v v
+produce | topic value file key partition partitioner header deliver-at deliver-after deliver-spread deliver-by schedule-key repeat zone until count jitter missed message-id | deliver-after+deliver-at file+value partition+partitioner deliver-spread+repeat deliver-by+repeat | t -v v
 consume | topic partition from from-beginning limit follow contains field | from+from-beginning | t
 group list | state | |
 group describe | groups offsets members state | | g

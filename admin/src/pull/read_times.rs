@@ -14,8 +14,6 @@ use super::cursor::Cursor;
 const ASK_EVERY: Duration = Duration::from_millis(100);
 /// The longest wait for a record while a goal is open. A reader passes markers without returning a record.
 const POLL_FOR_GOAL: Duration = Duration::from_millis(20);
-/// The status says that deliveries wait if a partition is not read up to this long ago.
-const LATE_AFTER: Duration = Duration::from_secs(2);
 
 /// A time of the node, which had passed at an instant of this process.
 #[derive(Clone, Copy, Debug)]
@@ -26,12 +24,8 @@ pub(super) struct NodeTime {
 
 impl NodeTime {
     /// Returns a time that has passed on the node at a later instant.
-    fn advanced_to(self, at: Instant) -> Self {
-        let passed = i64::try_from(at.duration_since(self.at).as_millis()).unwrap_or(0);
-        Self {
-            ms: self.ms + passed,
-            at,
-        }
+    fn advanced_to(self, at: Instant) -> i64 {
+        self.ms + i64::try_from(at.duration_since(self.at).as_millis()).unwrap_or(0)
     }
 }
 
@@ -39,13 +33,15 @@ impl NodeTime {
 #[derive(Clone, Copy, Debug)]
 struct Goal {
     end: i64,
-    time: NodeTime,
+    time_ms: i64,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
 struct Partition {
     goal: Option<Goal>,
-    read_up_to: Option<Instant>,
+    read_up_to_ms: Option<i64>,
+    /// What the last report has assumed.
+    is_at_limit: bool,
 }
 
 /// The progress of all partitions in time.
@@ -54,6 +50,8 @@ pub(super) struct ReadTimes {
     /// The time of the node's last response.
     pub(super) node_time: NodeTime,
     asked_at: Option<Instant>,
+    /// Whether the ends were requested since the last report.
+    has_asked: bool,
     partitions: Vec<Partition>,
 }
 
@@ -62,6 +60,7 @@ impl ReadTimes {
         Self {
             node_time,
             asked_at: None,
+            has_asked: false,
             partitions: vec![Partition::default(); partitions],
         }
     }
@@ -95,37 +94,43 @@ impl ReadTimes {
         asked_at: Instant,
         now: Instant,
     ) {
-        let time = self.node_time.advanced_to(asked_at);
+        let time_ms = self.node_time.advanced_to(asked_at);
         for (index, end) in ends {
             let index = usize::try_from(index).ok();
             if let Some(partition) = index.and_then(|index| self.partitions.get_mut(index)) {
-                partition.goal = Some(Goal { end, time });
+                partition.goal = Some(Goal { end, time_ms });
             }
         }
-        self.asked_at = Some(now);
+        (self.asked_at, self.has_asked) = (Some(now), true);
     }
 
-    /// Returns the partitions that have reached their goals. One that a limit of the topic blocks counts as read: only deliveries can unblock it.
-    pub(super) fn take_reached(&mut self, cursors: &[Cursor]) -> Vec<pb::InboxRead> {
-        let all = (0..).zip(self.partitions.iter_mut().zip(cursors));
-        let reached = all.filter_map(|(index, (partition, cursor))| {
-            let leader_epoch = cursor.own_epoch?;
-            let goal = (partition.goal)
-                .take_if(|goal| cursor.has_reached(goal.end) || cursor.is_at_limit)?;
-            partition.read_up_to = Some(goal.time.at);
-            Some(pb::InboxRead {
+    /// Returns the times of all partitions, if there is news since the last report. A report can be lost, so each is complete.
+    pub(super) fn take_report(&mut self, cursors: &[Cursor]) -> Option<Vec<pb::InboxRead>> {
+        let mut has_news = std::mem::take(&mut self.has_asked);
+        let mut report = Vec::new();
+        for (index, (partition, cursor)) in (0..).zip(self.partitions.iter_mut().zip(cursors)) {
+            let Some(leader_epoch) = cursor.own_epoch else {
+                continue;
+            };
+            if let Some(goal) = partition.goal.take_if(|goal| cursor.has_reached(goal.end)) {
+                partition.read_up_to_ms = Some(goal.time_ms);
+                has_news = true;
+            }
+            has_news |= std::mem::replace(&mut partition.is_at_limit, cursor.is_at_limit)
+                != cursor.is_at_limit;
+            // Only deliveries can unblock a partition at a limit, so it does not wait. Afterwards its time goes back.
+            let time_ms = if cursor.is_at_limit {
+                Some(self.node_time.ms)
+            } else {
+                partition.read_up_to_ms
+            };
+            report.push(pb::InboxRead {
                 partition: index,
                 leader_epoch,
-                time_ms: goal.time.ms,
-            })
-        });
-        reached.collect()
-    }
-
-    /// Returns whether a partition is not read up to the last seconds.
-    pub(super) fn is_late(&self, now: Instant) -> bool {
-        let mut times = self.partitions.iter().map(|partition| partition.read_up_to);
-        times.any(|time| time.is_none_or(|time| now.duration_since(time) > LATE_AFTER))
+                time_ms: time_ms.unwrap_or(i64::MIN),
+            });
+        }
+        has_news.then_some(report)
     }
 }
 
@@ -150,28 +155,27 @@ mod tests {
             },
         );
         let read = |times: &mut ReadTimes, cursors: &[Cursor]| -> Vec<_> {
-            let reached = times.take_reached(cursors).into_iter();
-            reached
-                .map(|read| (read.partition, read.leader_epoch, read.time_ms))
-                .collect()
+            let report = times.take_report(cursors).into_iter().flatten();
+            report.map(|read| read.time_ms).collect()
         };
         let asked_at = start + Duration::from_millis(30);
         assert_eq!(times.without_goal(&cursors, asked_at), Some(vec![0, 1]));
         times.set_goals([(0, 0), (1, 9)], asked_at, asked_at + ASK_EVERY);
-        assert_eq!(read(&mut times, &cursors), [(0, 7, 5_030)]);
+        assert_eq!(read(&mut times, &cursors), [5_030, i64::MIN]);
         assert_eq!(times.without_goal(&cursors, asked_at + ASK_EVERY), None);
         // The partition that is behind keeps its goal, since it might never reach the newest one.
         let later = asked_at + 2 * ASK_EVERY;
         assert_eq!(times.without_goal(&cursors, later), Some(vec![0]));
         cursors[1].reach(8);
-        assert_eq!(read(&mut times, &cursors), []);
-        assert!(times.is_late(later));
+        assert_eq!(times.take_report(&cursors), None);
         cursors[1].reach(9);
-        assert_eq!(read(&mut times, &cursors), [(1, 7, 5_030)]);
-        assert!(!times.is_late(later) && times.is_late(later + LATE_AFTER));
+        assert_eq!(read(&mut times, &cursors), [5_030, 5_030]);
 
         times.set_goals([(1, 100)], later, later);
+        times.node_time.ms = 6_000;
         cursors[1].is_at_limit = true;
-        assert_eq!(read(&mut times, &cursors), [(1, 7, 5_230)]);
+        assert_eq!(read(&mut times, &cursors), [5_030, 6_000]);
+        cursors[1].is_at_limit = false;
+        assert_eq!(read(&mut times, &cursors), [5_030, 5_030]);
     }
 }

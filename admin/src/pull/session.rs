@@ -187,9 +187,8 @@ impl<'a> Session<'a> {
         if let Some(partitions) = times.without_goal(&self.cursors, asked_at) {
             times.set_goals(self.inbox.ends(&partitions)?, asked_at, Instant::now());
         }
-        let reached = times.take_reached(&self.cursors);
-        if !reached.is_empty() {
-            times.node_time = report_read(&mut self.store, self.settings, reached).await?;
+        if let Some(report) = times.take_report(&self.cursors) {
+            times.node_time = report_read(&mut self.store, self.settings, report).await?;
         }
         Ok(())
     }
@@ -359,8 +358,6 @@ impl<'a> Session<'a> {
             caught_up,
             paused,
             dead_letters: self.state.dead_letters,
-            reads_late: (self.read_times.as_ref())
-                .is_some_and(|times| times.is_late(Instant::now())),
         });
         worker.set_problem(None);
     }

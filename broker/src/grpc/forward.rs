@@ -231,7 +231,8 @@ impl pb::pull_service_server::PullService for Service {
             }
         }
         Ok(Response::new(pb::ReportInboxReadResponse {
-            time_ms: broker.now().0,
+            // All leaders get this time, so it must be right also if the clock of this node is not.
+            time_ms: broker.wait_start().0,
         }))
     }
 }

@@ -172,9 +172,15 @@ fn value_of(record: &Record, name: &str) -> Option<String> {
     Some(String::from_utf8(value.to_vec()).unwrap())
 }
 
-/// Stores a record at once. Returns the headers that a consumer copies from it, and then `added`.
+/// Stores a record at once, below the level at which it loses headers. Returns the headers that a consumer copies from it, and then `added`.
 fn copy_of(original: &[(&'static str, &str)], added: &[(&'static str, &str)]) -> Headers {
-    let stored = visible(&accepted(original)).remove(0);
+    let rules = RecordRules {
+        has_cancel_level: false,
+        message_ids: Some(HASH),
+        ..rules()
+    };
+    let stored =
+        visible(&check_produce(Some(batch(&[headers(original)])), &rules).unwrap()).remove(0);
     let applied = [(APPLIED, value_of(&stored, APPLIED))];
     [headers(original), applied.into(), headers(added)].concat()
 }

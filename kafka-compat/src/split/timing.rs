@@ -36,7 +36,10 @@ pub(super) fn of(
     let once = |at: i64| match DueTime(at) {
         at if at.0 > now => Timing::Once(at),
         _ if due.is_none() => Timing::Now,
-        at if rules.held_overdue.has(at) && !batch.is_transactional() => Timing::Once(at),
+        // No timer lies before 1970.
+        at if rules.held_overdue.has(at) && !batch.is_transactional() => {
+            Timing::Once(at.max(DueTime(0)))
+        }
         at => Timing::Overdue(at),
     };
     let (spread_ms, deadline) = (parsed.spread_ms()?, parsed.deadline()?);

@@ -113,7 +113,7 @@ impl Broker {
     }
 
     /// Returns the time at which a delay begins.
-    pub(crate) fn wait_start(&self) -> TimestampMs {
+    pub fn wait_start(&self) -> TimestampMs {
         time_for_new_waits(self.member.as_deref(), &*self.clock)
     }
 

@@ -4,6 +4,8 @@
 //! again (ADR 21). The record has a due time in [`ENDED`]. It is replicated, recovered, replaced and cancelled like any held record, but it is
 //! neither counted nor listed.
 
+use std::ops::Range;
+
 use scheduler::{ENDED, REDIRECTS, RunPlaces, TimerEntry, TimerKey};
 use storage::{
     frame::CancelAction,
@@ -12,7 +14,7 @@ use storage::{
 
 use crate::{
     Partition,
-    held::{HeldError, HeldState, change_request::Change, own_unit::OwnUnit},
+    held::{HeldError, HeldState, change_request::Change, own_unit::OwnUnit, redirects::Repeats},
 };
 
 const DAY_MS: i64 = 86_400_000;
@@ -22,6 +24,8 @@ const REMEMBERED_MS: i64 = 400 * DAY_MS;
 /// their segments.
 const REMEMBERED_LONG_MAX: u64 = 100_000;
 const REMEMBERED_MS_MIN: i64 = 30 * DAY_MS;
+/// A partition keeps so many redirects, and two for each held record.
+const SPARE_REDIRECTS_MAX: u64 = 50_000;
 /// The most records that are forgotten under one lock of the held records.
 const RECORDS_PER_LOCK: usize = 1_000;
 
@@ -31,7 +35,24 @@ impl Partition {
         self.forget_ended_beyond(REMEMBERED_LONG_MAX, now)
     }
 
+    /// Returns the number of the broker's own records with due times in a range, or 0 if there are at most `max`. Blocks on the disk.
+    fn count_own(&self, range: Range<DueTime>, max: u64) -> Result<u64, HeldError> {
+        let mut state = self.held.lock();
+        if state.timers.bookkeeping().0 <= max {
+            return Ok(0);
+        }
+        let timers = state.timers.snapshot();
+        drop(state);
+        let counts = timers.histogram(&[range.start, range.end])?;
+        Ok(counts
+            .get(1)
+            .copied()
+            .filter(|count| *count > max)
+            .unwrap_or(0))
+    }
+
     pub(crate) fn forget_ended_beyond(&self, max: u64, now: TimestampMs) -> Result<(), HeldError> {
+        let mut count = self.count_own(ENDED, max)?;
         let remembers = self.config().remembers_ended;
         let older_than =
             |age_ms: i64| DueTime(ENDED.start.0 + now.0 - if remembers { age_ms } else { 0 });
@@ -41,8 +62,7 @@ impl Partition {
         };
         loop {
             let mut state = self.held.lock();
-            let (count, _) = state.timers.bookkeeping();
-            if count == 0 || state.closed {
+            if state.closed || state.timers.bookkeeping().0 == 0 {
                 return Ok(());
             }
             let end = older_than(REMEMBERED_MS_MIN);
@@ -54,11 +74,30 @@ impl Partition {
                 return Ok(());
             }
             self.drop_own(&mut state, &old, now)?;
+            count = count.saturating_sub(old.len() as u64);
         }
     }
 
     /// Drops the redirects whose originals were due, and are gone. Blocks on the disk.
     pub(crate) fn forget_redirects(&self, now: TimestampMs) -> Result<(), HeldError> {
+        self.forget_redirects_beyond(SPARE_REDIRECTS_MAX + 2 * self.held.size().records, now)
+    }
+
+    /// With more than `max` redirects, also drops those of cancelled originals, and all but the first and the last of each held one.
+    pub(crate) fn forget_redirects_beyond(
+        &self,
+        max: u64,
+        now: TimestampMs,
+    ) -> Result<(), HeldError> {
+        let count = self.count_own(REDIRECTS, max)?;
+        let mut repeats = (count > max).then(Repeats::default);
+        let end = if repeats.is_some() {
+            tracing::warn!(topic = %self.topic, partition = self.key.index, count,
+                "held records are resent very often; only the schedule ids of the first and the last resend of each stay valid");
+            REDIRECTS.end
+        } else {
+            DueTime(REDIRECTS.start.0 + now.0)
+        };
         let mut from = TimerKey {
             due: REDIRECTS.start,
             id: ScheduleId(0),
@@ -69,8 +108,7 @@ impl Partition {
             if count == 0 || state.closed {
                 return Ok(());
             }
-            let due =
-                (state.timers).scan(from, DueTime(REDIRECTS.start.0 + now.0), RECORDS_PER_LOCK)?;
+            let due = (state.timers).scan(from, end, RECORDS_PER_LOCK)?;
             drop(state);
             let Some(last) = due.last() else {
                 return Ok(());
@@ -79,7 +117,7 @@ impl Partition {
                 id: ScheduleId(last.key.id.0 + 1),
                 ..last.key
             };
-            let useless = self.held.useless_redirects(&due)?;
+            let useless = self.held.useless_redirects(&due, repeats.as_mut())?;
             let (mut state, mut current) = (self.held.lock(), Vec::new());
             for TimerEntry { key, .. } in useless {
                 // The record may have been copied forward meanwhile.

@@ -94,6 +94,8 @@ impl Partition {
         request: ChangeRequest<'_>,
         now: TimestampMs,
     ) -> Result<Outcome, HeldError> {
+        let originals = self.blocking(move |partition| partition.held.originals(&[id]));
+        let id = originals.await?.pop().unwrap_or(id);
         if self.held.may_have_moved(id, request.request_id) {
             let (change, request_id) = (request.change, request.request_id.to_vec());
             let moved = self.blocking(move |partition| {

@@ -84,18 +84,25 @@ impl Cluster {
     }
 
     async fn add_leaders(&self, job: &mut pb::ForwardJob, controller: i32) {
-        if job
+        let pull = job
             .options
             .as_ref()
-            .is_some_and(|options| options.pull.is_some())
-        {
-            return;
+            .and_then(|options| options.pull.as_ref());
+        match pull.map(pb::PullOptions::wait_for_inbox) {
+            None => self.add_counts(job, controller).await,
+            Some(true) if !job.deliveries_wait => {
+                let parts = self.ask_leaders(&job.job_id, controller).await;
+                job.deliveries_wait = parts.iter().any(|(_, part)| part.deliveries_wait);
+            }
+            Some(_) => {}
         }
-        let image = self.image();
-        self.name_leader(job, controller, &image);
-        let (leaders, _) = all_leaders(&image);
+    }
+
+    /// Returns a job as each of the other leaders knows it. Leaves out those that do not respond.
+    async fn ask_leaders(&self, job_id: &str, controller: i32) -> Vec<(i32, pb::ForwardJob)> {
+        let (leaders, _) = all_leaders(&self.image());
         let request = pb::GetForwardJobRequest {
-            job_id: job.job_id.clone(),
+            job_id: job_id.to_owned(),
         };
         let parts = leaders
             .into_iter()
@@ -104,11 +111,17 @@ impl Cluster {
                 let part = self.ask::<_, pb::GetForwardJobResponse>(node, GET, request.clone());
                 async move { Some((node, timeout(LEADER_TIMEOUT, part).await.ok()?.ok()?.job?)) }
             });
-        for (node, mut part) in join_all(parts.collect::<Vec<_>>())
+        join_all(parts.collect::<Vec<_>>())
             .await
             .into_iter()
             .flatten()
-        {
+            .collect()
+    }
+
+    async fn add_counts(&self, job: &mut pb::ForwardJob, controller: i32) {
+        let image = self.image();
+        self.name_leader(job, controller, &image);
+        for (node, mut part) in self.ask_leaders(&job.job_id, controller).await {
             self.name_leader(&mut part, node, &image);
             add(job, &part);
         }

@@ -418,10 +418,13 @@ impl Outcome {
             return self.answer;
         }
         let index = self.answer.index;
-        match timeout_at(deadline, partition.answerable(&appended)).await {
-            Ok(Ok(())) => self.answer,
-            Ok(Err(error)) => Self::error(index, error_code::of_append(&error)).answer,
-            Err(_elapsed) => Self::error(index, Kafka::RequestTimedOut).answer,
-        }
+        let code = match timeout_at(deadline, partition.answerable(&appended)).await {
+            Ok(Ok(())) => return self.answer,
+            Ok(Err(error)) => error_code::of_append(&error),
+            Err(_elapsed) => Kafka::RequestTimedOut,
+        };
+        // Beside an error, the effects say that the records were appended.
+        let failed = Self::error(index, code).answer;
+        failed.with_unknown_tagged_fields(self.answer.unknown_tagged_fields)
     }
 }

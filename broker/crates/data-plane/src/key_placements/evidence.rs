@@ -4,7 +4,7 @@
 //! keys which only that one explains that chance is ruled out, and hardly any which none explains. A producer that chooses partitions itself uses none.
 //! One client id can use several: programs share the default id of their library, and a pull job stands for all producers of its inbox.
 
-use std::time::Duration;
+use std::{cmp::Reverse, time::Duration};
 
 use common::partitioner::Partitioner;
 use kafka_compat::records::Placement;
@@ -80,17 +80,20 @@ pub fn partitioners(counts: &KeyCounts, partitions: usize) -> Vec<Partitioner> {
         all.map(|(bit, of)| (1 << bit, of))
             .filter(move |(member, _)| set & member != 0)
     };
-    let is_used = |set: &usize| {
-        let explained_only_by = |members: usize| -> u32 {
-            let all = counts.iter().enumerate();
-            all.filter(|(agreeing, _)| agreeing & set == members)
-                .map(|(_, count)| count)
-                .sum()
-        };
-        let unexplained = explained_only_by(0);
-        members(*set).all(|(member, _)| explained_only_by(member) >= needed * (1 + unexplained))
+    // The number of keys that agree with exactly these members of a set.
+    let explained_by = |members: usize, set: usize| -> u32 {
+        let all = counts.iter().enumerate();
+        all.filter(|(agreeing, _)| agreeing & set == members)
+            .map(|(_, count)| count)
+            .sum()
     };
-    let used = (1..SETS).filter(is_used).max_by_key(|set| set.count_ones());
+    let is_used = |set: &usize| {
+        let unexplained = explained_by(0, *set);
+        members(*set).all(|(member, _)| explained_by(member, *set) >= needed * (1 + unexplained))
+    };
+    let used = (1..SETS)
+        .filter(is_used)
+        .min_by_key(|set| (Reverse(set.count_ones()), explained_by(0, *set)));
     members(used.unwrap_or(0)).map(|(_, of)| of).collect()
 }
 

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use metadata::{ForwardJob, Image};
-use partition::{Registry, Slot};
+use partition::{Partition, Registry, Slot};
 use proto::admin::v1::PullStatus;
 use storage::units::{Offset, PartitionKey, TimestampMs, TopicId};
 
@@ -13,6 +13,9 @@ use super::{
     topics::matches_any,
     unforwarded::{self, Unforwarded},
 };
+
+/// Deliveries count as waiting if the inbox is not read up to this long ago.
+const READ_LATE_AFTER_MS: i64 = 2_000;
 
 /// Why partitions wait.
 pub(super) type PartitionProblems = BTreeMap<(TopicId, i32), String>;
@@ -65,6 +68,19 @@ pub struct PartitionStatus {
     pub problem: String,
 }
 
+/// Returns whether the deliveries of a pull job wait in a partition that this node leads.
+fn deliveries_wait(job: &ForwardJob, image: &Image, registry: &Registry, now: TimestampMs) -> bool {
+    let Some(awaited) = (image.awaited_inboxes().into_iter()).find(|inbox| inbox.job == job.id)
+    else {
+        return false;
+    };
+    let is_behind = |partition: &Arc<Partition>| {
+        *partition.topic == *awaited.topic
+            && partition.inbox_wait().deliverable_up_to().0 < now.0 - READ_LATE_AFTER_MS
+    };
+    job.is_paused || registry.online().iter().any(is_behind)
+}
+
 impl JobStatus {
     /// Blocks on the disk.
     pub(super) fn new(
@@ -82,14 +98,7 @@ impl JobStatus {
             behind: 0,
             lag: None,
             pull: None,
-            deliveries_wait: image
-                .awaited_inboxes()
-                .iter()
-                .any(|inbox| inbox.job == job.id)
-                && (job.is_paused
-                    || live.worker().is_none()
-                    || !live.problem.is_empty()
-                    || live.pull.as_ref().is_none_or(|pull| pull.reads_late)),
+            deliveries_wait: deliveries_wait(&job, image, registry, now),
             retained_bytes: 0,
             partitions: Vec::new(),
             job,

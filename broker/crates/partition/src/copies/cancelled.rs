@@ -64,12 +64,13 @@ struct Page {
 impl Cancels {
     /// Returns the cancelled records from a schedule id on that pass `fits`, and the start of the next page. Blocks on the disk.
     pub fn read(
-        &self,
+        mut self,
         partition: &Partition,
         from: ScheduleId,
         fits: &dyn Fn(&HeldRecord) -> bool,
         now: TimestampMs,
     ) -> Result<(Originals, Option<ScheduleId>), HeldError> {
+        self.follow_redirects(partition)?;
         let log = partition.log();
         let mut page = self.page(
             log,
@@ -94,6 +95,7 @@ impl Cancels {
         fits: &dyn Fn(&HeldRecord) -> bool,
         now: TimestampMs,
     ) -> Result<Originals, HeldError> {
+        self.follow_redirects(partition)?;
         let ids = restored.records.iter().map(|original| original.held.id);
         self.ids = ids
             .filter(|id| self.ids.is_empty() || self.ids.contains(id))
@@ -111,6 +113,12 @@ impl Cancels {
             })
             .collect();
         page.into_originals(records, partition, restored.counts, now)
+    }
+
+    fn follow_redirects(&mut self, partition: &Partition) -> Result<(), HeldError> {
+        let ids: Vec<_> = self.ids.iter().copied().collect();
+        self.ids = partition.held().originals(&ids)?.into_iter().collect();
+        Ok(())
     }
 
     fn has_request(&self, stored: &[u8]) -> bool {
@@ -302,7 +310,11 @@ impl Page {
             }
             Ok(())
         })?;
-        for id in undecided.into_values().flatten().chain(aborted) {
+        let mut undecided = undecided.into_values().flatten();
+        if let Some(id) = undecided.find(|id| matches!(found.get(id), Some(Some(_)))) {
+            return Err(HeldError::Undecided(id));
+        }
+        for id in aborted {
             found.entry(id).and_modify(|held| *held = None);
         }
         self.cancels

@@ -106,6 +106,8 @@ pub struct FireLoop {
     firing: HashSet<EpochKey>,
     /// Partitions that could not fire, each with a `Retry` to come.
     retrying: HashSet<EpochKey>,
+    /// The next due times of the partitions that wait for an inbox.
+    behind_inbox: HashMap<PartitionKey, i64>,
     /// Partitions with records that the disk did not return, each with a `RetryUnreadable` to come.
     unreadable: HashSet<EpochKey>,
     /// Partitions with a limit whose last turn has dropped records.
@@ -140,6 +142,7 @@ impl FireLoop {
             awaited: HashSet::new(),
             firing: HashSet::new(),
             retrying: HashSet::new(),
+            behind_inbox: HashMap::new(),
             unreadable: HashSet::new(),
             dropping: HashSet::new(),
             events: FuturesUnordered::new(),
@@ -213,8 +216,13 @@ impl FireLoop {
         if self.idle_waiters.is_empty() || waits.iter().any(|keys| !keys.is_empty()) {
             return;
         }
+        let behind_inbox = self.behind_inbox.values().copied().min();
+        if behind_inbox.is_some_and(|due| due <= self.clock.wall().0) {
+            return;
+        }
         let delivering = self.tracked.values().filter(|t| !t.partition.is_paused());
-        let next = delivering.map(|t| t.fire_at.max(t.next.due.0)).min();
+        let next = delivering.map(|t| t.fire_at.max(t.next.due.0));
+        let next = next.chain(behind_inbox).min();
         for waiter in self.idle_waiters.drain(..) {
             // The caller may have given up.
             let _ = waiter.send(next.unwrap_or(i64::MAX));
@@ -288,7 +296,13 @@ impl FireLoop {
         self.forget(key);
         let now = self.clock.wall();
         let next = match partition.held().promote_committed(now) {
-            Ok(next) => next.filter(|next| partition.inbox_wait().may_fire(next.due)),
+            Ok(Some(next)) if !partition.inbox_wait().may_fire(next.due) => {
+                if !partition.is_paused() {
+                    self.behind_inbox.insert(key, next.due.0);
+                }
+                None
+            }
+            Ok(next) => next,
             Err(error) => {
                 self.retry_after(partition, &error);
                 None
@@ -360,6 +374,7 @@ impl FireLoop {
     }
 
     fn forget(&mut self, key: PartitionKey) -> Option<Tracked> {
+        self.behind_inbox.remove(&key);
         let tracked = self.tracked.remove(&key)?;
         self.deadlines.cancel(&key);
         Some(tracked)

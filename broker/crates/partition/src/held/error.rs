@@ -70,6 +70,9 @@ pub enum HeldError {
         "the change is not committed, and may still take effect: too few replicas answer, or a disk hangs; run chronosctl cluster health"
     )]
     NotCommitted,
+    /// The result depends on the end of this record's transaction.
+    #[error("the transaction of the record {} has not ended; try again afterwards", .0.0)]
+    Undecided(storage::units::ScheduleId),
     /// Another request had the same id.
     #[error("the request id was used for another request")]
     RequestIdReused,

@@ -40,7 +40,7 @@ mod records;
 mod recovery;
 mod recurring;
 pub(crate) mod redirect_record;
-mod redirects;
+pub(crate) mod redirects;
 pub(crate) mod scan;
 mod schedule_keys;
 pub mod search;

@@ -3,7 +3,7 @@
 //! A response has one offset for a whole batch, so a resent record among new ones gets an offset of its own. The broker holds a *redirect* there: a record
 //! that never fires, and has the id of the original. It is replicated, recovered and copied forward like any held record.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, hash_map::Entry};
 
 use scheduler::{REDIRECTS, TimerEntry};
 use storage::units::{DueTime, ScheduleId};
@@ -55,6 +55,12 @@ impl HeldRecords {
         Ok((self.due_times(&originals)?, redirected))
     }
 
+    /// Returns the ids of the records that a client names. Blocks on the disk.
+    pub(crate) fn originals(&self, ids: &[ScheduleId]) -> Result<Vec<ScheduleId>, HeldError> {
+        let (_, redirected) = self.due_times_of_originals(ids)?;
+        Ok(ids.iter().map(|id| redirected.original(*id)).collect())
+    }
+
     /// Returns the due times of those records that are held. Blocks on the disk.
     pub(crate) fn still_held(
         &self,
@@ -67,10 +73,12 @@ impl HeldRecords {
         Ok(held)
     }
 
-    /// Returns those redirects whose originals are not held any more. Blocks on the disk.
+    /// Returns those redirects whose originals are not held any more, and with `repeats` those between the first and the last of an original. Blocks on
+    /// the disk.
     pub(crate) fn useless_redirects(
         &self,
         timers: &[TimerEntry],
+        mut repeats: Option<&mut Repeats>,
     ) -> Result<Vec<TimerEntry>, HeldError> {
         let (mut loader, mut redirects) = (Loader::new(self), Vec::new());
         for timer in timers {
@@ -84,7 +92,32 @@ impl HeldRecords {
             .filter_map(|(_, original)| *original)
             .collect();
         let held = self.still_held(&originals)?;
-        redirects.retain(|(_, original)| original.is_none_or(|id| !held.contains_key(&id)));
-        Ok(redirects.into_iter().map(|(timer, _)| timer).collect())
+        let useless = redirects.into_iter().filter_map(|(timer, original)| {
+            match original.filter(|id| held.contains_key(id)) {
+                Some(original) => repeats.as_mut()?.replace_last(original, timer),
+                None => Some(timer),
+            }
+        });
+        Ok(useless.collect())
+    }
+}
+
+/// The last redirect of each original so far in a scan, unless it is the first. Those of one original have one due time, until it is rescheduled.
+#[derive(Debug, Default)]
+pub(crate) struct Repeats {
+    due: Option<DueTime>,
+    last: HashMap<ScheduleId, Option<TimerEntry>>,
+}
+
+impl Repeats {
+    /// Notes a redirect. Returns the previous one of its original, unless that is the first.
+    fn replace_last(&mut self, original: ScheduleId, timer: TimerEntry) -> Option<TimerEntry> {
+        if self.due.replace(timer.key.due) != Some(timer.key.due) {
+            self.last.clear();
+        }
+        match self.last.entry(original) {
+            Entry::Occupied(mut last) => last.insert(Some(timer)),
+            Entry::Vacant(first) => *first.insert(None),
+        }
     }
 }

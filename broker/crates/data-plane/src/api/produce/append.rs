@@ -265,6 +265,9 @@ fn refused_by(partition: &Partition, index: i32, error: ProduceError) -> Outcome
         }
         ProduceError::Log(error) => {
             let mut outcome = Outcome::error(index, error_code::of_append(&error));
+            if matches!(error, AppendError::StorageFull) {
+                outcome.answer.error_message = Some(StrBytes::from_static_str(effect::DISK_FULL));
+            }
             // Kafka adds the log start offset to errors that the log itself found.
             if !matches!(error, AppendError::TooLarge) {
                 outcome.answer.log_start_offset = partition.offsets().log_start.0;

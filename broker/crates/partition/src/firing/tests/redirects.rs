@@ -62,3 +62,31 @@ async fn a_redirect_is_dropped_when_its_original_is_gone() {
     }
     assert_eq!(world.delivered_ids(), [original]);
 }
+
+#[tokio::test]
+async fn of_too_many_redirects_the_first_and_the_last_of_each_original_stay() {
+    let mut world = World::new();
+    let due = T0 + DAY;
+    let originals = [world.hold(due), world.hold(due)];
+    let ids: Vec<_> = (0..8)
+        .map(|n| redirect(&world, originals[n % 2], due))
+        .collect();
+    world.tick(T0);
+    let valid = |max| -> Vec<_> {
+        world
+            .partition
+            .forget_redirects_beyond(max, world.now())
+            .unwrap();
+        let is_valid = |id: &i64| {
+            world
+                .partition
+                .held()
+                .find(ScheduleId(*id))
+                .unwrap()
+                .is_some()
+        };
+        ids.iter().copied().filter(is_valid).collect()
+    };
+    assert_eq!(valid(8), ids);
+    assert_eq!(valid(7), [0, 1, 6, 7].map(|n| ids[n]));
+}

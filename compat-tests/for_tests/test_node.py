@@ -284,6 +284,15 @@ def test_a_schedule_can_be_sent_at_each_start_and_dropped_occurrences_are_counte
         assert "holds no record" in node.ctl("schedule", "get", "-t", "three", "-s", "k").stderr
 
 
+def test_a_step_waits_for_the_inbox_at_each_due_time(scratch: Path) -> None:
+    with Node(scratch / "source", scratch / "source.log") as source, started(scratch) as node:
+        create_topic(source.kafka, "t")
+        assert node.rows("pull", "start", "t", "--from", source.kafka)
+        assert node.rows("produce", "t", "-s", "k", "-v", "v", "--repeat", "@every 1h", "--count", "3")
+        node.advance("4h")
+        assert node.values("t") == ["v"] * 3
+
+
 def test_a_bad_step_leaves_the_clock_where_it_is(scratch: Path) -> None:
     """Refuses a step with its cause, and leaves the clock where it is."""
     with started(scratch) as node:

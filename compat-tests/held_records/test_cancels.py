@@ -176,13 +176,3 @@ def test_a_cancel_in_the_inbox_wins_while_the_job_is_paused(node: Node, scratch:
         expected = ["version 4", "unpaid"] if waits else ["paid", "unpaid", *(f"version {number}" for number in range(5))]
         ctl(node, "pull", "resume", "t")
         wait_until(f"{expected} arrive", lambda: values(node, "t") == expected, WAIT_S, 0.2)
-
-
-def test_the_clock_for_tests_waits_for_the_inbox_at_each_due_time(scratch: Path) -> None:
-    node = Node(scratch / "data", scratch / "node.log", ["for.tests=true"])
-    with Node(scratch / "source", scratch / "source.log") as source, node:
-        create_topic(source.kafka, "t", config={"chronos.schedule.enable": "false"})
-        ctl(node, "pull", "start", "t", "--from", source.kafka)
-        ctl(node, "produce", "t", "-s", "k", "-v", "v", "--repeat", "@every 1h", "--count", 3)
-        ctl(node, "clock", "advance", "4h")
-        assert values(node, "t") == ["v"] * 3

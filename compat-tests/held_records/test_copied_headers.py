@@ -135,15 +135,14 @@ def test_a_bad_record_is_set_aside_and_its_neighbors_are_stored(cluster: Cluster
     assert "SET_ASIDE" not in cluster.nodes[0].ctl("cluster", "health").stdout
 
 
-def test_a_cancel_in_another_partition_than_its_schedule_is_refused(cluster: Cluster, name: str) -> None:
-    """A one-time record may be in any partition."""
+def test_a_cancel_in_another_partition_than_its_schedule_changes_nothing(cluster: Cluster, name: str) -> None:
+    """A program may send a cancel to each partition, and a one-time record may be in any partition."""
     create_topic(cluster.bootstrap, name, 3)
     [schedule] = rows(cluster, "schedule", "upsert", "-t", name, "-s", "daily", "--repeat", "0 9 1 1 *", "--key", "ann", "--value", "v")
     cancel = {"chronos-cancel": "key"}
     for partition in {0, 1, 2} - {schedule["partition"]}:
         for key in ("ann", "daily", None):
-            [error] = send(cluster, name, ("", cancel | {KEY: "daily"}), partition=partition, key=key)
-            assert error and error.code() == KafkaError.INVALID_RECORD, error
+            assert not any(send(cluster, name, ("", cancel | {KEY: "daily"}), partition=partition, key=key))
         for headers in ({AFTER: "1h"}, cancel, cancel):
             assert not any(send(cluster, name, ("once", headers | {KEY: "once"}), partition=partition, key="ann"))
         for headers in ({AFTER: "1h"}, cancel):
@@ -159,7 +158,7 @@ def test_a_cancel_in_another_partition_than_its_schedule_is_refused(cluster: Clu
     assert new["partition"] != moved["partition"]
     assert not any(send(cluster, name, resent, partition=moved["partition"], key="ann"))
     assert len(held(cluster, name)) == 1
-    # A schedule that has ended is no reason to refuse a cancel.
+    # The key of a schedule that has ended.
     [ended] = rows(cluster, "schedule", "upsert", "-t", name, "-s", "ended", "--repeat", "@every 1s", "--count", "1", "--key", "ann", "--value", "v")
     wait_until("the schedule has ended", lambda: len(held(cluster, name)) == 1, WAIT_S)
     assert not any(send(cluster, name, ("", cancel | {KEY: "ended"}), partition=(ended["partition"] + 1) % 3, key="bob"))

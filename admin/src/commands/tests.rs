@@ -60,7 +60,7 @@ forward pause | job | |
 forward resume | job | |
 forward stop | job | |
 forward run | topics to job prefix all-records config dead-letter-topic at-least-once progress-file until-input-ends | | t --to ADDRESS
-pull start | inbox from into back start overdue key-is-schedule-key job config replace external-worker | | t --from ADDRESS
+pull start | inbox from into back start overdue key-is-schedule-key wait-for-inbox job config replace external-worker | | t --from ADDRESS
 pull status | job | |
 pull pause | job | |
 pull resume | job accept-duplicates skip-lost | |

@@ -67,7 +67,7 @@ fn records_are_produced_now_and_later_consumed_and_seen_in_the_wal() {
     );
     assert_eq!(
         produced,
-        "{\"topic\":\"t\",\"partition\":0,\"offset\":0,\"held\":false}\n"
+        "{\"topic\":\"t\",\"partition\":0,\"offset\":0,\"held\":false,\"effect\":\"delivered\"}\n"
     );
     let later = [
         "produce",

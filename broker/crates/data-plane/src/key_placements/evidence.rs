@@ -161,9 +161,9 @@ mod tests {
     fn two_programs_with_one_client_id_are_told_apart() {
         for count in COUNTS {
             for other in [Librdkafka, Sarama] {
-                // The second program begins late, and sends a tenth of the records.
+                // The second program begins late, and sends a seventh of the records.
                 let found = results(count, usize::MAX, |number, key| {
-                    let of = if number > 1_000 && number % 10 == 0 {
+                    let of = if number > 1_000 && number % 7 == 0 {
                         other
                     } else {
                         Java

@@ -144,8 +144,10 @@ def test_an_overdue_record_does_not_overtake_one_with_its_time(node: Node) -> No
     assert ctl(node, "produce", "t", "-v", "first", "--deliver-at", due_ms)[0]["effect"] == "held"
     wait_until("the time has passed", lambda: now_ms() > due_ms, WAIT_S)
     offsets(node.kafka, "t", ("second", {AT: str(due_ms)}), ("other", {AT: str(due_ms - 1)}))
+    ctl(node, "topic", "alter", "t", "-c", "chronos.schedule.max.pending.records=2")
+    assert ctl(node, "produce", "t", "-v", "over the limit", "--deliver-at", due_ms)[0]["effect"] == "delivered"
     ctl(node, "topic", "alter", "t", "-c", "chronos.schedule.max.deliveries.per.second=1000")
-    wait_until("all arrive in order", lambda: values(node, "t") == ["other", "first", "second"], WAIT_S, 0.2)
+    wait_until("all arrive in order", lambda: values(node, "t") == ["other", "over the limit", "first", "second"], WAIT_S, 0.2)
 
 
 def test_an_id_of_the_source_of_a_copy_cancels_nothing(node: Node, scratch: Path) -> None:
@@ -176,3 +178,17 @@ def test_a_cancel_in_the_inbox_wins_while_the_job_is_paused(node: Node, scratch:
         expected = ["version 4", "unpaid"] if waits else ["paid", "unpaid", *(f"version {number}" for number in range(5))]
         ctl(node, "pull", "resume", "t")
         wait_until(f"{expected} arrive", lambda: values(node, "t") == expected, WAIT_S, 0.2)
+
+
+def test_a_cancel_in_the_inbox_wins_before_records_that_exceed_a_limit(node: Node, scratch: Path) -> None:
+    with Node(scratch / "source", scratch / "source.log") as source:
+        create_topic(source.kafka, "t", config={"chronos.schedule.enable": "false"})
+        create_topic(node.kafka, "t", config={"chronos.schedule.max.pending.records": "5", "chronos.dedup.window.ms": "86400000"})
+        ctl(node, "pull", "start", "t", "--from", source.kafka)
+        ctl(node, "pull", "pause", "t")
+        wait_until("the job is paused", lambda: "paused" in str(node.rows("pull", "status", "t")), WAIT_S, 0.2)
+        for key in "paid", "unpaid":
+            assert ctl(node, "produce", "t", "-s", key, "-v", key, "--deliver-at", now_ms())[0]["effect"] == "held"
+        offsets(source.kafka, "t", ("", {KEY: "paid", CANCEL: "key"}), *[("later", {AFTER: "1h"})] * 20)
+        ctl(node, "pull", "resume", "t")
+        assert wait_until("a record arrives", lambda: values(node, "t"), WAIT_S, 0.2) == ["unpaid"]

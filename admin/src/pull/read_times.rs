@@ -96,12 +96,22 @@ impl ReadTimes {
     ) {
         let time_ms = self.node_time.advanced_to(asked_at);
         for (index, end) in ends {
-            let index = usize::try_from(index).ok();
-            if let Some(partition) = index.and_then(|index| self.partitions.get_mut(index)) {
+            if let Some(partition) = self.partition(index) {
                 partition.goal = Some(Goal { end, time_ms });
             }
         }
         (self.asked_at, self.has_asked) = (Some(now), true);
+    }
+
+    /// Forgets how far a partition is read, because its cursor has gone back.
+    pub(super) fn forget(&mut self, index: i32) {
+        if let Some(partition) = self.partition(index) {
+            *partition = Partition::default();
+        }
+    }
+
+    fn partition(&mut self, index: i32) -> Option<&mut Partition> {
+        self.partitions.get_mut(usize::try_from(index).ok()?)
     }
 
     /// Returns the times of all partitions, if there is news since the last report. A report can be lost, so each is complete.
@@ -177,5 +187,9 @@ mod tests {
         assert_eq!(read(&mut times, &cursors), [5_030, 6_000]);
         cursors[1].is_at_limit = false;
         assert_eq!(read(&mut times, &cursors), [5_030, 5_030]);
+
+        times.forget(1);
+        times.set_goals([], later, later);
+        assert_eq!(read(&mut times, &cursors), [5_030, i64::MIN]);
     }
 }

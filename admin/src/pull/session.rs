@@ -230,6 +230,9 @@ impl<'a> Session<'a> {
                         cursor.mark.next
                     ));
                     (goes_back, self.may_send) = (true, false);
+                    if let Some(times) = &mut self.read_times {
+                        times.forget(index);
+                    }
                 }
             }
         }

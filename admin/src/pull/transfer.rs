@@ -104,7 +104,7 @@ impl Queue<'_> {
         if matches!(outcome, Outcome::Unknown(_)) {
             cursor.doubt();
         }
-        cursor.is_at_limit = matches!(outcome, Outcome::AtLimit(_));
+        cursor.is_at_limit = entries == 1 && matches!(outcome, Outcome::AtLimit(_));
         match outcome {
             Outcome::Stored(base) => {
                 self.ack(cursor, entries, Some(base + i64::from(records)));
@@ -113,6 +113,8 @@ impl Queue<'_> {
             }
             Outcome::Refused(_, why) if entries == 1 => self.bad = Some(why),
             Outcome::Refused(index, _) => self.limit = Some(index.unwrap_or(entries / 2).max(1)),
+            // The first records may fit, or be cancels for which deliveries must still wait.
+            Outcome::AtLimit(_) if entries > 1 => self.limit = Some(entries / 2),
             Outcome::Blocked(why) | Outcome::AtLimit(why) | Outcome::Unknown(why) => {
                 (cursor.refusal, self.limit, self.is_waiting) = (Some(why), Some(1), true);
             }

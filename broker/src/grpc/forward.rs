@@ -231,8 +231,8 @@ impl pb::pull_service_server::PullService for Service {
             }
         }
         Ok(Response::new(pb::ReportInboxReadResponse {
-            // All leaders get this time, so it must be right also if the clock of this node is not.
-            time_ms: broker.wait_start().0,
+            // All leaders get this time, so it must have passed also if the clock of this node is fast.
+            time_ms: broker.now().0,
         }))
     }
 }

@@ -3,7 +3,7 @@
 //! EndTxn can respond before the markers are written. Only the coordinator knows whether a transaction without a marker is still open.
 
 use std::{
-    collections::{BTreeSet, HashSet},
+    collections::{BTreeMap, HashSet},
     sync::Arc,
     time::Duration,
 };
@@ -64,20 +64,26 @@ async fn committing(broker: &Broker) -> Result<HashSet<i64>, String> {
     let image = broker.metadata.image();
     let shards =
         (image.topics.get(TRANSACTION_STATE).into_iter()).flat_map(|topic| &topic.partitions);
-    let coordinators: Option<BTreeSet<i32>> = shards.map(|shard| shard.leader).collect();
-    let coordinators = coordinators.ok_or("a coordinator of transactions is missing")?;
+    // The call names the shards: while one moves, neither of its two nodes may count it as its own.
+    let mut coordinators: BTreeMap<i32, Vec<i32>> = BTreeMap::new();
+    for (index, shard) in (0..).zip(shards) {
+        let node = shard
+            .leader
+            .ok_or("a coordinator of transactions is missing")?;
+        coordinators.entry(node).or_default().push(index);
+    }
     let answers = coordinators
         .into_iter()
-        .map(|node| committing_on(broker, node));
+        .map(|(node, shards)| committing_on(broker, node, shards));
     let answers = try_join_all(answers.collect::<Vec<_>>()).await?;
     Ok(answers.into_iter().flatten().collect())
 }
 
-async fn committing_on(broker: &Broker, node: i32) -> Result<Vec<i64>, String> {
+async fn committing_on(broker: &Broker, node: i32, shards: Vec<i32>) -> Result<Vec<i64>, String> {
     if node == broker.node_id || broker.member.is_none() {
-        return (broker.transactions.committing()).map_err(|error| error.to_string());
+        return (broker.transactions.committing(&shards)).map_err(|error| error.to_string());
     }
-    let answer = TransactionCall::Committing
+    let answer = TransactionCall::Committing(shards)
         .call(&broker.metadata, node)
         .await;
     answer.map_err(|why| format!("node {node}: {why}"))

@@ -49,8 +49,8 @@ pub enum TransactionCall {
         /// The version of transactions that the producer expects, see `Support` of the Kafka API.
         support: u8,
     },
-    /// Asks for the ids of the producers whose commits are decided, and may lack markers. Needs level 4.
-    Committing,
+    /// Asks for the ids of the producers whose commits these shards have decided, and that may lack markers. Needs level 4.
+    Committing(Vec<i32>),
 }
 
 /// The result of writing a marker.

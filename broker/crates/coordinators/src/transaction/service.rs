@@ -254,11 +254,15 @@ impl Transactions {
         Ok(next)
     }
 
-    /// Returns the ids of the producers whose commits this node has decided, and that may lack markers.
-    pub fn committing(&self) -> Result<Vec<i64>, CoordinatorError> {
-        let shards = self.0.coordinator.read_all(TransactionShard::committing)?;
-        let commits = shards.into_iter().flatten();
-        Ok(commits.map(|(producer, _)| producer.id).collect())
+    /// Returns the ids of the producers whose commits these shards have decided, and that may lack markers. Fails unless this node has all the shards.
+    pub fn committing(&self, shards: &[i32]) -> Result<Vec<i64>, CoordinatorError> {
+        let coordinator = &self.0.coordinator;
+        let mut producers = Vec::new();
+        for shard in shards {
+            let commits = coordinator.read(*shard, TransactionShard::committing)?;
+            producers.extend(commits.iter().map(|(producer, _)| producer.id));
+        }
+        Ok(producers)
     }
 
     /// Waits until the commits that this node has decided so far have all their markers.

@@ -142,8 +142,8 @@ async fn take_part_here(
 pub async fn answer_node(broker: &Broker, payload: &[u8]) -> Result<Payload, String> {
     let call = serde_json::from_slice(payload).map_err(|error| error.to_string())?;
     match call {
-        TransactionCall::Committing => {
-            json(&(broker.transactions.committing()).map_err(|error| error.to_string())?)
+        TransactionCall::Committing(shards) => {
+            json(&(broker.transactions.committing(&shards)).map_err(|error| error.to_string())?)
         }
         TransactionCall::WriteMarkers {
             producer_id,

@@ -9,7 +9,7 @@ use settings::TopicConfig;
 use storage::{
     batch::BatchHeader,
     log::{AppendError, Guard, Origin},
-    units::TimestampMs,
+    units::{DueTime, TimestampMs},
 };
 use tokio::time::Instant;
 
@@ -125,10 +125,24 @@ impl ProducedBatch<'_> {
             checked => checked?,
         };
         let unfired = self.partition.held().unfired_among(&checked.overdue);
-        if unfired.is_empty() {
-            return self.append_checked(checked, deadline).await;
+        if !unfired.is_empty() {
+            // The box keeps the future of all other batches small.
+            match Box::pin(self.append_behind(unfired, records, deadline)).await {
+                // The order is no reason to refuse a batch that is valid without it.
+                Err(ProduceError::Records(_) | ProduceError::Limit(_)) => {}
+                result => return result,
+            }
         }
-        // Overdue records must not overtake held ones with the same due time.
+        self.append_checked(checked, deadline).await
+    }
+
+    /// Appends the records, and holds the overdue ones with these due times, so that they do not overtake unfired records.
+    async fn append_behind(
+        &self,
+        unfired: Vec<DueTime>,
+        records: Option<Bytes>,
+        deadline: Instant,
+    ) -> Result<Option<AppendedBatch>, ProduceError> {
         let mut rules = self.rules.clone();
         rules.held_overdue.unfired = unfired;
         let checked = records::check_produce(records, &rules)?;
@@ -136,8 +150,7 @@ impl ProducedBatch<'_> {
             rules: &rules,
             ..*self
         };
-        // The box keeps the future of all other batches small.
-        Box::pin(batch.append_checked(checked, deadline)).await
+        batch.append_checked(checked, deadline).await
     }
 
     async fn append_checked(

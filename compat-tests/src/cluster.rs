@@ -10,6 +10,7 @@ use std::{
 
 use anyhow::{Context, bail};
 use tempfile::TempDir;
+use tokio::net::TcpSocket;
 
 use crate::tool;
 
@@ -21,6 +22,8 @@ pub struct Broker {
     data: PathBuf,
     settings: Vec<String>,
     wrapper: Vec<String>,
+    /// Keep other tests from getting the ports of the node while it is stopped.
+    reserved_ports: Vec<TcpSocket>,
     /// The address for Kafka clients.
     pub kafka: String,
     /// The address for metrics and health checks.
@@ -123,6 +126,14 @@ impl Broker {
         wrapper: &[&str],
     ) -> anyhow::Result<Self> {
         let mut broker = Self::new(dir, data, settings, wrapper);
+        for address in [&mut broker.kafka, &mut broker.http, &mut broker.grpc] {
+            // A socket that is bound and does not listen leaves its port to the node.
+            let socket = TcpSocket::new_v4()?;
+            socket.set_reuseaddr(true)?;
+            socket.bind(address.parse()?)?;
+            *address = socket.local_addr()?.to_string();
+            broker.reserved_ports.push(socket);
+        }
         broker.restart()?;
         Ok(broker)
     }
@@ -135,6 +146,7 @@ impl Broker {
             data,
             settings: owned(settings),
             wrapper: owned(wrapper),
+            reserved_ports: Vec::new(),
             kafka: "127.0.0.1:0".into(),
             http: "127.0.0.1:0".into(),
             grpc: "127.0.0.1:0".into(),

@@ -97,17 +97,22 @@ async fn the_response_to_a_duplicate_never_names_another_record() {
         // The duplicates are next to each other in the log, so each gets the offset of its original.
         assert_eq!(send(&["2", "3"]), (0, 2));
         assert_eq!(send(&["1"]), (0, 1));
-        for ids in [&["0", "2"][..], &["3", "1"], &["1", "1"]] {
-            let (code, base) = send(ids);
+        // Other duplicates get new offsets, which cancel their originals.
+        for (ids, left) in [
+            (["0", "2"], &["1", "3"][..]),
+            (["1", "1"], &["3"]),
+            (["3", "1"], &[]),
+        ] {
+            let (code, base) = send(&ids);
             assert!(code == 0 && base > 3, "{ids:?}: {code} {base}");
             for offset in base..base + 2 {
                 let offset = offset.to_string();
                 let cancel = ("k", "", &[("chronos-cancel", offset.as_str())][..]);
                 assert_eq!(produce(&broker, topic, &[cancel]).0, 0);
             }
-        }
-        if topic == "held" {
-            assert_eq!(held(&broker, topic), ["0", "1", "2", "3"]);
+            if topic == "held" {
+                assert_eq!(held(&broker, topic), left);
+            }
         }
     }
 }

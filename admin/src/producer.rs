@@ -63,6 +63,8 @@ pub(crate) type Place<'a> = &'a (dyn Fn(usize) -> i32 + Sync);
 pub(crate) struct Producer {
     bootstrap: Endpoint,
     topic: String,
+    /// The number of partitions at the start.
+    pub(crate) partitions: usize,
     /// The connections, and the time of their last use.
     idle: Option<(Cluster, Instant)>,
     batch_bytes_max: usize,
@@ -84,6 +86,7 @@ impl Producer {
         Ok(Self {
             bootstrap: bootstrap.clone(),
             topic: topic.to_owned(),
+            partitions: count,
             idle: Some((cluster, Instant::now())),
             batch_bytes_max: BATCH_BYTES_MAX,
         })

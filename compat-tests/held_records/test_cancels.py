@@ -110,6 +110,18 @@ def test_one_missed_cancel_and_added_partitions_are_reported(node: Node) -> None
     ctl(node, "schedule", "cancel", "-t", "grown", "-s", "k")
     assert "partition 0 still holds its key" in wait_until("the cancel is reported", lambda: misplaced(node, "missed"), WAIT_S, 0.2)
     assert not misplaced(node, "everywhere") and not misplaced(node, "grown")
+    # Java's partition of the key is 0 or 1, and the record lies in the other one.
+    (moved,) = ctl(node, "produce", "everywhere", "-s", "k", "-v", "v")
+    ctl(node, "produce", "everywhere", "-p", 1 - moved["partition"], "-s", "k", "-v", "v", "--deliver-after", "1h")
+    ctl(node, "topic", "alter", "everywhere", "-c", "chronos.schedule.partitioner=java")
+    ctl(node, "produce", "everywhere", "-s", "k", "-v", "", "-H", f"{CANCEL}=key")
+    assert "or is older than" in wait_until("the earlier record is reported", lambda: misplaced(node, "everywhere"), WAIT_S, 0.2)
+
+
+def test_produce_does_not_guess_the_partition_of_an_id(node: Node) -> None:
+    create_topic(node.kafka, "t", 50)
+    assert "its own schedule ids" in node.ctl("produce", "t", "-v", "", "-H", f"{CANCEL}=0").stderr
+    assert [ctl(node, "produce", "t", "-v", "v", "--message-id", "1")[0]["effect"] for _ in range(3)] == ["delivered", "duplicate", "duplicate"]
 
 
 def test_commands_report_what_has_happened(node: Node) -> None:

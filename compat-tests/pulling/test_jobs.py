@@ -139,8 +139,9 @@ def old_schedules_of_etf1_are_dropped(node: Node, kafka: str) -> None:
     for key, records in {"a": {"old": past}, "b": {"kept": future}, "c": {"moved": future, "sent": past}, "d": {"deleted": future, None: {}}}.items():
         job.send(records, key=key)
     options = ("--key-is-schedule-key", "--start", "earliest", "--overdue", "drop")
-    job.start(*options).send({"new": past, "next": future}, key="e")
+    job.start(*options).send({"new": past}, key="e")
     job.expect("new")
+    job.send({"next": future}, key="e")
     job.stop()
     assert held_values(job.start(*options)) == ["kept", "next"]
 

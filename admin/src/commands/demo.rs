@@ -3,6 +3,7 @@
 use std::{process::ExitCode, time::Duration};
 
 use anyhow::Context;
+use common::effect::Effect;
 use output::Format;
 use rdkafka::{Message, Offset, error::KafkaError};
 use serde::Serialize;
@@ -50,6 +51,10 @@ pub(super) async fn run(
         Some(due.to_string().into_bytes().into()),
     );
     let held = send(&mut producer, "a record for later", vec![time]).await?;
+    anyhow::ensure!(
+        held.effect != Some(Effect::Delivered),
+        "the topic {topic} has delivered a record at once instead of holding it; see its setting chronos.schedule.enable"
+    );
     output::note(
         format,
         &format!(

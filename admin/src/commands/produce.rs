@@ -12,7 +12,7 @@ use std::{
     thread,
 };
 
-use anyhow::Context;
+use anyhow::{Context, ensure};
 use clap::{
     Args,
     builder::{OsStringValueParser, PossibleValuesParser, TypedValueParser},
@@ -55,7 +55,7 @@ pub struct ProduceArgs {
     /// The key of every record [default: that of --schedule-key]
     #[arg(short, long)]
     pub key: Option<OsString>,
-    /// The partition [default: chosen by the key]
+    /// The partition [default: chosen by the key, or else by the message id]
     #[arg(short, long)]
     pub partition: Option<i32>,
     /// The clients whose partitioner places the key [default: java if the topic requires it, with --schedule-key, and for cancels by key; otherwise librdkafka]
@@ -132,6 +132,13 @@ pub(super) async fn run(
             last_header(&args, SCHEDULE_KEY).map(|key| OsString::from_vec(key.to_vec()));
         args.key = args.key.or(schedule_key);
     }
+    let cancels_by_id = last_header(&args, CANCEL).is_some() && !cancels_by_key;
+    let is_placed = args.partition.is_some() || args.key.is_some() || producer.partitions == 1;
+    ensure!(
+        is_placed || !cancels_by_id,
+        "each partition of {} has its own schedule ids; name that of the record with --partition, or its key with --key",
+        args.topic
+    );
     let default = if needs_java {
         Partitioner::Java
     } else {
@@ -171,7 +178,8 @@ impl<'a> Sender<'a> {
         let (args, partitioner) = (self.args, self.partitioner);
         let key = args.key.as_deref().map(OsStrExt::as_bytes);
         let key = key.filter(|key| !key.is_empty() || partitioner != Partitioner::Librdkafka);
-        // Without a key, any partition is right. A retry needs the same one, which knows its message id.
+        // Only the partition that has got a message id knows it. Without a key and an id, any partition is right.
+        let key = key.or_else(|| last_header(args, MESSAGE_ID));
         let random = Uuid::new_v4();
         let place = |count: usize| {
             let index = partitioner.partition(key.unwrap_or(random.as_bytes()), count);

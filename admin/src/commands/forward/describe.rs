@@ -123,7 +123,7 @@ fn warnings(job: &pb::ForwardJob, of_topics: &[pb::HealthProblem]) -> Vec<String
     let topic = &options.topic;
     let of_wait = if job.deliveries_wait {
         Some(format!(
-            "deliveries of {topic} wait until the inbox is read; `chronosctl pull stop` would end that"
+            "deliveries of {topic} wait until the inbox is read; `chronosctl pull stop` would end that, and unread cancels would miss their records"
         ))
     } else {
         (!options.wait_for_inbox()).then(|| {

@@ -7,7 +7,7 @@ use std::{
 
 use data_plane::{
     Broker,
-    key_placements::{KeyCounts, MissedCancel, TopicPlacements, partitioners},
+    key_placements::{KeyCounts, MissedCancel, TopicPlacements, is_checked, partitioners},
 };
 use metadata::{Image, Topic};
 use partition::Partition;
@@ -55,24 +55,31 @@ impl MisplacedKeys {
 #[derive(Default)]
 struct Findings<'a> {
     clients: BTreeMap<&'a str, KeyCounts>,
-    missed: Option<&'a MissedCancel>,
+    missed: Vec<&'a MissedCancel>,
     has_grown: bool,
 }
 
 impl Findings<'_> {
     fn messages(&self, topic: &Topic) -> impl Iterator<Item = String> {
         let name = &topic.name;
-        // With the setting, producers get an error for each misplaced key.
-        let is_checked =
-            (topic.configs.get(PARTITIONER)).is_some_and(|value| value.trim() == "java");
-        let cause = self
-            .disagreement(topic.partitions.len())
-            .or_else(|| self.missed_cancel());
-        let of_producers = cause.filter(|_| !is_checked).map(|cause| format!(
-            "{cause}; give all producers the same record key and Java's partitioner (librdkafka: partitioner=murmur2_random), and run chronosctl topic alter {name} -c {PARTITIONER}=java"
-        ));
+        let search =
+            format!("chronosctl schedule cancel -t {name} -s KEY, which searches all partitions");
+        let of_producers = if is_checked(topic) {
+            // Producers get an error for each misplaced key, so only later cancels count.
+            let missed = self.missed.iter().find(|missed| missed.was_checked);
+            missed.map(|missed| format!(
+                "{}; the record has another record key, or is older than {PARTITIONER}=java; cancel such records with {search}",
+                describe(missed)
+            ))
+        } else {
+            let cause = (self.disagreement(topic.partitions.len()))
+                .or_else(|| self.missed.first().copied().map(describe));
+            cause.map(|cause| format!(
+                "{cause}; give all producers the same record key and Java's partitioner (librdkafka: partitioner=murmur2_random), and run chronosctl topic alter {name} -c {PARTITIONER}=java; cancel the records that are already held with {search}"
+            ))
+        };
         let of_growth = self.has_grown.then(|| format!(
-            "partitions were added while records with schedule keys were held, so their cancels and replacements can reach other partitions; until these records are gone, cancel with chronosctl schedule cancel -t {name} -s KEY, which searches all partitions"
+            "partitions were added while records with schedule keys were held, so their cancels and replacements can reach other partitions; until these records are gone, cancel with {search}"
         ));
         of_producers.into_iter().chain(of_growth)
     }
@@ -99,18 +106,15 @@ impl Findings<'_> {
             format!("producers use different partitioners ({uses}), so cancels and replacements miss their records")
         })
     }
+}
 
-    fn missed_cancel(&self) -> Option<String> {
-        let MissedCancel {
-            client_id,
-            sent_to,
-            held_in,
-        } = self.missed?;
-        Some(format!(
-            "a cancel by '{}' has found nothing in partition {sent_to}, and partition {held_in} still holds its key",
-            client_id.escape_debug()
-        ))
-    }
+fn describe(missed: &MissedCancel) -> String {
+    format!(
+        "a cancel by '{}' has found nothing in partition {}, and partition {} still holds its key",
+        missed.client_id.escape_debug(),
+        missed.sent_to,
+        missed.held_in
+    )
 }
 
 /// Returns the problems of all topics.
@@ -126,7 +130,7 @@ pub(super) fn problems(image: &Image, reports: &Reports) -> Vec<Problem> {
         }
         for placements in &of_node.placements {
             let findings = topics.entry(placements.topic).or_default();
-            findings.missed = findings.missed.or(placements.missed.as_ref());
+            findings.missed.extend(&placements.missed);
             for (client, counts) in &placements.clients {
                 let sums = findings.clients.entry(client).or_default();
                 for (sum, count) in sums.iter_mut().zip(counts) {

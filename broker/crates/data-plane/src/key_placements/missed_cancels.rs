@@ -44,6 +44,7 @@ pub async fn search(broker: Arc<Broker>, stopped: CancellationToken) {
                         client_id: cancel.client_id,
                         sent_to: cancel.partition,
                         held_in: held.partition,
+                        was_checked: cancel.was_checked,
                     };
                     broker.key_placements.note_missed(topic, missed);
                 }

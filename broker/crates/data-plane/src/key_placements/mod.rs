@@ -8,10 +8,12 @@ pub mod missed_cancels;
 
 use std::{collections::HashMap, time::Duration};
 
+use common::partitioner::Partitioner;
 use kafka_compat::records::{BatchReport, CancelTarget};
 use metadata::{Image, Topic};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
+use settings::topic_config::PARTITIONER;
 use storage::units::TopicId;
 use tokio::time::Instant;
 
@@ -32,6 +34,7 @@ struct Unfound {
     key: Vec<u8>,
     client_id: String,
     partition: i32,
+    was_checked: bool,
 }
 
 /// A cancel by key whose record is held in another partition.
@@ -43,6 +46,8 @@ pub struct MissedCancel {
     pub sent_to: i32,
     /// The partition of the record.
     pub held_in: i32,
+    /// Whether the topic required Java's partitioner when the cancel arrived.
+    pub was_checked: bool,
 }
 
 /// What a node has noticed in the partitions of a topic that it leads.
@@ -79,6 +84,11 @@ impl Notes {
         }
         self.clients.insert(id.to_owned(), Evidence::default());
     }
+}
+
+/// Returns whether a topic refuses each schedule key outside the partition that Java's partitioner chooses.
+pub fn is_checked(topic: &Topic) -> bool {
+    (topic.configs.get(PARTITIONER)).is_some_and(|value| value.trim() == Partitioner::Java.name())
 }
 
 /// The notes of a node about topics with several partitions.
@@ -121,6 +131,7 @@ impl KeyPlacements {
                     key: key.to_vec(),
                     client_id: client_id.to_owned(),
                     partition,
+                    was_checked: is_checked(topic),
                 }),
             });
         let free = UNFOUND_MAX.saturating_sub(notes.unfound.len());

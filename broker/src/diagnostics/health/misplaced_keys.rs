@@ -60,7 +60,7 @@ struct Findings<'a> {
 }
 
 impl Findings<'_> {
-    fn messages(&self, topic: &Topic) -> impl Iterator<Item = String> {
+    fn messages(&self, topic: &Topic, is_pulled: bool) -> impl Iterator<Item = String> {
         let name = &topic.name;
         let search =
             format!("chronosctl schedule cancel -t {name} -s KEY, which searches all partitions");
@@ -74,8 +74,14 @@ impl Findings<'_> {
         } else {
             let cause = (self.disagreement(topic.partitions.len()))
                 .or_else(|| self.missed.first().copied().map(describe));
+            // The producers of an inbox would get no error: their records would become dead letters.
+            let check = if is_pulled {
+                String::new()
+            } else {
+                format!(", and run chronosctl topic alter {name} -c {PARTITIONER}=java")
+            };
             cause.map(|cause| format!(
-                "{cause}; give all producers the same record key and Java's partitioner (librdkafka: partitioner=murmur2_random), and run chronosctl topic alter {name} -c {PARTITIONER}=java; cancel the records that are already held with {search}"
+                "{cause}; give all producers the same record key and Java's partitioner (librdkafka: partitioner=murmur2_random){check}; cancel the records that are already held with {search}"
             ))
         };
         let of_growth = self.has_grown.then(|| format!(
@@ -142,7 +148,9 @@ pub(super) fn problems(image: &Image, reports: &Reports) -> Vec<Problem> {
     let mut found = Vec::new();
     for (id, findings) in &topics {
         if let Some(topic) = image.topic_by_id(*id) {
-            let messages = findings.messages(topic);
+            let mut pulls =
+                (image.forward_jobs.values()).filter_map(|job| job.options.pull.as_ref());
+            let messages = findings.messages(topic, pulls.any(|pull| pull.topic == topic.name));
             found.extend(messages.map(|why| problem(Reason::KeysMisplaced, &topic.name, why)));
         }
     }

@@ -24,7 +24,7 @@ pub use self::evidence::{KeyCounts, partitioners};
 const CLIENTS_MAX: usize = 32;
 const CLIENT_ID_LEN_MAX: usize = 100;
 /// The most cancels of a topic whose keys are sought in one round.
-const UNFOUND_MAX: usize = 8;
+const UNFOUND_MAX: usize = 96;
 /// A missed cancel is reported for this long.
 const MISSED_FOR: Duration = Duration::from_hours(1);
 

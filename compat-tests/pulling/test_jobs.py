@@ -89,8 +89,9 @@ def a_delay_never_counts_from_the_producers_timestamp(node: Node, kafka: str) ->
 def nothing_circles(node: Node, kafka: str) -> None:
     job = Job(node, kafka, "circle")
     job.send({"before the job": {}})
-    job.start().send({"circling": {"chronos-target-topic": job.inbox}, "straight": {}})
+    job.start().send({"circling": {"chronos-target-topic": job.inbox}, "straight": {"chronos-target-topic": job.topic}})
     job.expect("straight")
+    assert "chronos-target-topic" not in dict(next(iter(read_all(kafka, job.topic).values())).headers()), "a copy of it would be routed again"
     wait_until("the dead letter", lambda: read_all(kafka, "dlq.circle.back"), WAIT_S)
     assert len(read_all(kafka, job.inbox)) == 3
     # The first record would be too large for the way back. With the second, a consumer retries one with all its headers.

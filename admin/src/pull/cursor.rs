@@ -44,7 +44,7 @@ pub(super) struct Cursor {
     pub(super) own_epoch: Option<i32>,
     /// Why the node has not taken the last batch.
     pub(super) refusal: Option<String>,
-    /// Whether a limit of held records, or a full disk, refuses the next record.
+    /// Whether a limit of held records refuses the next record.
     pub(super) is_at_limit: bool,
     /// The offset from which a reader has failed.
     unreadable: Option<i64>,

@@ -49,7 +49,7 @@ pub(super) enum Outcome {
     Refused(Option<usize>, String),
     /// The batch is not stored now.
     Blocked(String),
-    /// The batch is not stored until held records are delivered or cancelled, because of a limit or a full disk.
+    /// The batch is not stored until held records are delivered or cancelled, because of a limit.
     AtLimit(String),
     /// The batch may be stored.
     Unknown(String),
@@ -75,9 +75,6 @@ impl Outcome {
                 why,
             ),
             Some(Kafka::PolicyViolation) => Self::AtLimit(why),
-            _ if message.is_some_and(|text| text.as_str() == common::effect::DISK_FULL) => {
-                Self::AtLimit(why)
-            }
             Some(Kafka::TopicAuthorizationFailed) => Self::Blocked(why),
             _ => Self::Unknown(format!("{why}; see chronosctl cluster health")),
         }

@@ -14,6 +14,7 @@ from backups.steps import ctl, values
 from harness.clients import CONNECT_AT_ONCE, create_topic, producer
 from harness.cluster import Cluster
 from harness.commands import rows
+from harness.disks import SmallDisk
 from harness.node import Node
 from harness.waiting import WAIT_S, now_ms, wait_until
 
@@ -204,3 +205,22 @@ def test_a_cancel_in_the_inbox_wins_before_records_that_exceed_a_limit(node: Nod
         offsets(source.kafka, "t", ("", {KEY: "paid", CANCEL: "key"}), *[("later", {AFTER: "1h"})] * 20)
         ctl(node, "pull", "resume", "t")
         assert wait_until("a record arrives", lambda: values(node, "t"), WAIT_S, 0.2) == ["unpaid"]
+
+
+def test_a_cancel_in_the_inbox_wins_while_the_disk_is_full(scratch: Path) -> None:
+    with SmallDisk(scratch / "disk") as disk, Node(disk.path / "data", scratch / "node.log") as node, Node(scratch / "source", scratch / "source.log") as source:
+        create_topic(source.kafka, "t", config={"chronos.schedule.enable": "false"})
+        ctl(node, "pull", "start", "t", "--from", source.kafka)
+        due_ms = now_ms() + 6_000
+        offsets(source.kafka, "t", *((key, {KEY: key, AT: str(due_ms)}) for key in ("paid", "unpaid")))
+        wait_until("both are held", lambda: len(node.rows("schedule", "list", "-t", "t")) == 2, WAIT_S, 0.2)
+        # The worker must have saved its progress: on a full disk, that fails and ends its session.
+        wait_until("they are almost due", lambda: now_ms() > due_ms - 1_500, WAIT_S)
+        disk.leave(32)
+        offsets(source.kafka, "t", ("x" * 500_000, {AFTER: "1h"}), ("", {KEY: "paid", CANCEL: "key"}))
+        is_in_time = now_ms() < due_ms
+        wait_until("the job is refused", lambda: "the disk of the leader is full" in node.log(), WAIT_S, 0.2)
+        wait_until("both are overdue", lambda: now_ms() > due_ms + 1_500, WAIT_S)
+        disk.resize(disk.size)
+        arrived = wait_until("the records arrive", lambda: "unpaid" in (found := values(node, "t")) and found, WAIT_S, 0.2)
+        assert arrived == ["unpaid"] or not is_in_time

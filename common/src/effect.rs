@@ -7,9 +7,6 @@
 /// The number of the tagged field. Kafka's own numbers are far lower.
 pub const TAG: i32 = 10_000;
 
-/// The error message for a batch that is not stored because the disk is full, or has only its reserve left.
-pub const DISK_FULL: &str = "the disk of the leader is full";
-
 /// The effect of a record. The numbers are a part of the protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]

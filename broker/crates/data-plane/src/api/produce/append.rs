@@ -266,7 +266,8 @@ fn refused_by(partition: &Partition, index: i32, error: ProduceError) -> Outcome
         ProduceError::Log(error) => {
             let mut outcome = Outcome::error(index, error_code::of_append(&error));
             if matches!(error, AppendError::StorageFull) {
-                outcome.answer.error_message = Some(StrBytes::from_static_str(effect::DISK_FULL));
+                outcome.answer.error_message =
+                    Some(StrBytes::from_static_str("the disk of the leader is full"));
             }
             // Kafka adds the log start offset to errors that the log itself found.
             if !matches!(error, AppendError::TooLarge) {

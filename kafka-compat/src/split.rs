@@ -1,6 +1,7 @@
 //! Splits a produced batch into held records, cancels, and records that are stored at once.
 
 mod command;
+mod refused;
 mod report;
 mod timing;
 mod visible;
@@ -17,16 +18,14 @@ use storage::{
 };
 
 pub use self::report::{BatchReport, CancelTarget, Placement};
-use self::{command::Command, timing::Timing, visible::VisibleRecords};
+use self::{command::Command, refused::Refused, timing::Timing, visible::VisibleRecords};
 use crate::{
     message_ids::{MessageId, MessageIdHash},
     record_headers::{
-        CANCEL, Cancelled, ChronosHeaders, HeaderRefused, MESSAGE_ID, REPEAT_STATE, SCHEDULE_KEY,
-        SET_ASIDE_DUE, is_reserved, set_aside_headers,
+        CANCEL, Cancelled, ChronosHeaders, MESSAGE_ID, REPEAT_STATE, SCHEDULE_KEY, SET_ASIDE_DUE,
+        is_reserved, set_aside_headers,
     },
-    records::{
-        INVALID_RECORD, INVALID_TIMESTAMP, MESSAGE_TOO_LARGE, MessageIds, RecordRules, Refusal,
-    },
+    records::{MessageIds, RecordRules, Refusal},
 };
 
 /// A produced batch that is not appended as it is: some records are held, cancel a held record, or are duplicates.
@@ -139,37 +138,6 @@ pub(crate) fn split(
     held.upserts = upserts.collect();
     held.rest = rest.into_batch(&header, rules)?;
     Ok((Parts::Split(Box::new(held)), ids, overdue))
-}
-
-/// The reason why a record is refused.
-enum Refused {
-    Record(RecordError),
-    Header(HeaderRefused),
-    Size(String),
-}
-
-impl From<RecordError> for Refused {
-    fn from(error: RecordError) -> Self {
-        Self::Record(error)
-    }
-}
-
-impl From<HeaderRefused> for Refused {
-    fn from(why: HeaderRefused) -> Self {
-        Self::Header(why)
-    }
-}
-
-impl Refused {
-    fn of(self, index: i32) -> Refusal {
-        let (code, why) = match self {
-            Self::Record(error) => (INVALID_RECORD, error.to_string()),
-            Self::Header(HeaderRefused::Malformed(why)) => (INVALID_RECORD, why),
-            Self::Header(HeaderRefused::TooFar(why)) => (INVALID_TIMESTAMP, why),
-            Self::Size(why) => (MESSAGE_TOO_LARGE, why),
-        };
-        Refusal::of_record(code, index, why)
-    }
 }
 
 /// The parts of a batch while its records are read.

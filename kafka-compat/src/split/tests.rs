@@ -7,7 +7,10 @@ use crate::{
         APPLIED, Arrival, CANCEL, DELIVER_AFTER, DELIVER_AT, DELIVER_BY, DELIVER_SPREAD,
         HeaderRules, MESSAGE_ID, MISSED, OCCURRENCE_OF, REPEAT, REPEAT_UNTIL, SET_ASIDE,
     },
-    records::{Checked, CheckedKeys, HeldOverdue, ScheduleRules, check_produce, decode, leave_out},
+    records::{
+        Checked, CheckedKeys, HeldOverdue, INVALID_RECORD, ScheduleRules, check_produce, decode,
+        leave_out,
+    },
 };
 
 const NOW_MS: i64 = 1_800_000_000_000;

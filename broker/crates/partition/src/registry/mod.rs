@@ -5,6 +5,7 @@ mod deleted;
 mod folder_owner;
 pub mod lacking_ids;
 pub(crate) mod missing_folder;
+mod open;
 mod open_failed;
 pub mod prepare;
 mod reconcile;

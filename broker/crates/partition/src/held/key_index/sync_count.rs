@@ -18,7 +18,7 @@ use storage::{
     sealed,
 };
 
-use super::io_error_for;
+use super::open::io_error_for;
 
 const FILE: &str = "schedule-keys.initialised";
 /// The number of an index that must be built again.

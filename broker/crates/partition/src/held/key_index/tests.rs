@@ -1,4 +1,7 @@
-use std::fs;
+use std::{fs, path::Path};
+
+use storage::data_dir::DataDir;
+use uuid::Uuid;
 
 use super::*;
 

@@ -95,6 +95,8 @@ pub struct FireRules<'a> {
     pub wall: TimestampMs,
     /// The wall time, or the last due time of the frame if that is later.
     pub now: TimestampMs,
+    /// How long after its deadline a record is still delivered.
+    pub deadline_grace_ms: i64,
     /// Whether the topic uses append times as timestamps.
     pub log_append_time: bool,
     /// The codec of `compression.type`. `None` for `producer`, since the producer's codec is not known any more.
@@ -156,6 +158,7 @@ impl Fire {
         if has_conditions {
             let due = entry.key.due.0;
             let now = rules.wall.0.max(due);
+            let expires_before = (now - rules.deadline_grace_ms).max(due);
             let parsed = ChronosHeaders::read(&record, &[]).map_err(damaged)?;
             let recurring = parsed.recurring(rules.zones, due);
             let recurring = recurring.map_err(|why| HoldError::Rule(why.to_string()))?;
@@ -180,7 +183,7 @@ impl Fire {
                 self.searches += step.missed.min(COUNTED_MAX);
                 is_delivered = step.delivered.is_some();
                 is_last = step.next.is_none() && ended.is_none();
-            } else if matches!(parsed.deadline(), Ok(Some(deadline)) if deadline < now) {
+            } else if matches!(parsed.deadline(), Ok(Some(deadline)) if deadline < expires_before) {
                 self.own.expire(entry);
                 self.expired += 1;
                 is_delivered = false;

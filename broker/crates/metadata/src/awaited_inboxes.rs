@@ -1,4 +1,4 @@
-//! Finds the inboxes of pull jobs for which deliveries wait (ADR 38).
+//! Finds the topics of pull jobs, and the inboxes for which deliveries wait (ADR 38).
 
 use peers::Restore;
 
@@ -20,6 +20,12 @@ pub struct AwaitedInbox {
 }
 
 impl Image {
+    /// Returns whether a pull job writes to a topic.
+    pub fn is_pulled(&self, topic: &str) -> bool {
+        let mut pulls = (self.forward_jobs.values()).filter_map(|job| job.options.pull.as_ref());
+        pulls.any(|pull| pull.topic == topic)
+    }
+
     /// Returns the inboxes for which deliveries wait. A job that a drill has paused never reads its inbox.
     pub fn awaited_inboxes(&self) -> Vec<AwaitedInbox> {
         let is_drill = self.restore == Some(Restore::Drill);

@@ -60,11 +60,11 @@ struct Findings<'a> {
 }
 
 impl Findings<'_> {
-    fn messages(&self, topic: &Topic, is_pulled: bool) -> impl Iterator<Item = String> {
+    fn messages(&self, image: &Image, topic: &Topic) -> impl Iterator<Item = String> {
         let name = &topic.name;
         let search =
             format!("chronosctl schedule cancel -t {name} -s KEY, which searches all partitions");
-        let of_producers = if is_checked(topic) {
+        let of_producers = if is_checked(image, topic) {
             // Producers get an error for each misplaced key, so only later cancels count.
             let missed = self.missed.iter().find(|missed| missed.was_checked);
             missed.map(|missed| format!(
@@ -74,8 +74,8 @@ impl Findings<'_> {
         } else {
             let cause = (self.disagreement(topic.partitions.len()))
                 .or_else(|| self.missed.first().copied().map(describe));
-            // The producers of an inbox would get no error: their records would become dead letters.
-            let check = if is_pulled {
+            // The setting does not act in a pulled topic.
+            let check = if image.is_pulled(name) {
                 String::new()
             } else {
                 format!(", and run chronosctl topic alter {name} -c {PARTITIONER}=java")
@@ -148,9 +148,7 @@ pub(super) fn problems(image: &Image, reports: &Reports) -> Vec<Problem> {
     let mut found = Vec::new();
     for (id, findings) in &topics {
         if let Some(topic) = image.topic_by_id(*id) {
-            let mut pulls =
-                (image.forward_jobs.values()).filter_map(|job| job.options.pull.as_ref());
-            let messages = findings.messages(topic, pulls.any(|pull| pull.topic == topic.name));
+            let messages = findings.messages(image, topic);
             found.extend(messages.map(|why| problem(Reason::KeysMisplaced, &topic.name, why)));
         }
     }

@@ -18,7 +18,6 @@ const ROUND_EVERY: Duration = Duration::from_secs(3);
 
 /// A cancel whose key another partition held in the last round.
 struct Suspect {
-    topic: TopicId,
     cancel: Unfound,
     held: HeldKey,
 }
@@ -29,28 +28,11 @@ pub async fn search(broker: Arc<Broker>, stopped: CancellationToken) {
         let mut suspects = Vec::new();
         loop {
             sleep(ROUND_EVERY).await;
-            for Suspect {
-                topic,
-                cancel,
-                held,
-            } in std::mem::take(&mut suspects)
-            {
-                let key = std::slice::from_ref(&held.key);
-                if schedule_calls::find_held(&broker, topic, key)
-                    .await
-                    .contains(&held)
-                {
-                    let missed = MissedCancel {
-                        client_id: cancel.client_id,
-                        sent_to: cancel.partition,
-                        held_in: held.partition,
-                        was_checked: cancel.was_checked,
-                    };
-                    broker.key_placements.note_missed(topic, missed);
-                }
+            for (topic, of_topic) in std::mem::take(&mut suspects) {
+                note_still_held(&broker, topic, of_topic).await;
             }
             for (topic, cancels) in broker.key_placements.take_unfound(&broker.metadata.image()) {
-                suspects.extend(suspects_among(&broker, topic, cancels).await);
+                suspects.push((topic, suspects_among(&broker, topic, cancels).await));
             }
         }
     };
@@ -64,10 +46,32 @@ async fn suspects_among(broker: &Broker, topic: TopicId, cancels: Vec<Unfound>) 
         let held = (found.iter())
             .find(|held| held.key == cancel.key && held.partition != cancel.partition);
         Some(Suspect {
-            topic,
             held: held?.clone(),
             cancel,
         })
     });
     suspects.collect()
+}
+
+/// Notes the cancels as missed whose records are still held.
+async fn note_still_held(broker: &Broker, topic: TopicId, suspects: Vec<Suspect>) {
+    if suspects.is_empty() {
+        return;
+    }
+    let keys: Vec<_> = suspects
+        .iter()
+        .map(|suspect| suspect.held.key.clone())
+        .collect();
+    let found = schedule_calls::find_held(broker, topic, &keys).await;
+    for Suspect { cancel, held } in suspects {
+        if found.contains(&held) {
+            let missed = MissedCancel {
+                client_id: cancel.client_id,
+                sent_to: cancel.partition,
+                held_in: held.partition,
+                was_checked: cancel.was_checked,
+            };
+            broker.key_placements.note_missed(topic, missed);
+        }
+    }
 }

@@ -10,7 +10,7 @@ use std::{collections::HashMap, time::Duration};
 
 use common::partitioner::Partitioner;
 use kafka_compat::records::{BatchReport, CancelTarget};
-use metadata::{Image, Topic};
+use metadata::{Image, Metadata, Topic};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use settings::topic_config::PARTITIONER;
@@ -86,9 +86,11 @@ impl Notes {
     }
 }
 
-/// Returns whether a topic refuses each schedule key outside the partition that Java's partitioner chooses.
-pub fn is_checked(topic: &Topic) -> bool {
+/// Returns whether a topic refuses each schedule key outside the partition that Java's partitioner chooses. A pulled topic never does: the
+/// producers of its inbox would get no error, and their records would become dead letters.
+pub fn is_checked(image: &Image, topic: &Topic) -> bool {
     (topic.configs.get(PARTITIONER)).is_some_and(|value| value.trim() == Partitioner::Java.name())
+        && !image.is_pulled(&topic.name)
 }
 
 /// The notes of a node about topics with several partitions.
@@ -99,8 +101,8 @@ impl KeyPlacements {
     /// Notes a batch that a partition has appended.
     pub(crate) fn note(
         &self,
-        topic: &Topic,
-        partition: i32,
+        metadata: &Metadata,
+        (topic, partition): (&Topic, i32),
         client_id: &str,
         report: &BatchReport,
     ) {
@@ -131,7 +133,7 @@ impl KeyPlacements {
                     key: key.to_vec(),
                     client_id: client_id.to_owned(),
                     partition,
-                    was_checked: is_checked(topic),
+                    was_checked: is_checked(&metadata.image(), topic),
                 }),
             });
         let free = UNFOUND_MAX.saturating_sub(notes.unfound.len());

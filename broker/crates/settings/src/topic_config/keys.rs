@@ -129,7 +129,7 @@ pub(super) const TOPIC_KEYS: [Key; 46] = [
         super::PARTITIONER,
         Kind::OneOf(&["any", "java"]),
         Value("any"),
-        "With java, a record or cancel with a schedule key is refused outside the partition that Java's partitioner chooses for its record key. With any, it is accepted, and the health check reports producers that disagree.",
+        "With java, a record or cancel with a schedule key is refused outside the partition that Java's partitioner chooses for its record key. With any, and in the topic of a pull job, it is accepted, and the health check reports producers that disagree.",
     ),
     acts(
         "cleanup.policy",

@@ -29,8 +29,6 @@ pub struct TopicConfig {
     pub max_deliveries: Option<u32>,
     /// `chronos.schedule.partition.check`
     pub checks_partition: bool,
-    /// Whether `chronos.schedule.partitioner` is `java`.
-    pub requires_java_partitioner: bool,
     /// Whether `chronos.schedule.ended` is `remember`.
     pub remembers_ended: bool,
     /// `schedule.zoneinfo.dir` of the node
@@ -93,7 +91,6 @@ impl TopicConfig {
                 u32::try_from(number(super::MAX_DELIVERIES)).ok()
             },
             checks_partition: is_true(&text(super::PARTITION_CHECK)),
-            requires_java_partitioner: text(super::PARTITIONER) == "java",
             remembers_ended: text(super::ENDED_SCHEDULES) == "remember",
             zones: broker.zones.clone(),
             max_message_bytes: usize::try_from(number("max.message.bytes")).unwrap_or(0),

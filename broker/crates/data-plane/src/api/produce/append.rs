@@ -32,7 +32,7 @@ use super::{
     },
     ACKS_ALL, Outcome, SYNC_TIMEOUT,
 };
-use crate::Broker;
+use crate::{Broker, key_placements::is_checked};
 
 /// The part of a request that holds for all batches.
 #[derive(Clone, Copy)]
@@ -140,7 +140,12 @@ pub(super) async fn append(
                 if appended.changes_timers {
                     broker.fire.watch(&partition);
                 }
-                (broker.key_placements).note(topic, index, request.client_id, &appended.report);
+                broker.key_placements.note(
+                    &broker.metadata,
+                    (topic, index),
+                    request.client_id,
+                    &appended.report,
+                );
             }
             let mut answer = PartitionProduceResponse::default()
                 .with_index(index)
@@ -314,7 +319,7 @@ fn rules(
             zones: config.zones.clone(),
             partition: index.unsigned_abs() as usize,
             partition_count: topic.partitions.len(),
-            checked: if config.requires_java_partitioner {
+            checked: if is_checked(&request.broker.metadata.image(), topic) {
                 CheckedKeys::All
             } else if config.checks_partition {
                 CheckedKeys::OfSchedules

@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 
 use anyhow::bail;
-use output::Format;
+use output::{Format, confirm};
 use proto::admin::v1 as pb;
 
 use super::{Client, Direction, describe, get, pull_options};
@@ -73,7 +73,19 @@ Some(pull) if pull.back => format!(". The forward job {}.back keeps writing the 
 _ if job.options.as_ref().is_some_and(|options| options.at_least_once) => ", but only on the node that ran its worker: on another one, it forwards everything again".into(),
 _ => String::new(),
 };
+    if job.deliveries_wait && confirm::is_possible() {
+        confirm::or_stop(&format!(
+            "The job {} has not read its inbox up to now. Without the job, held records are delivered although their cancels are unread. Stop it?",
+            job.job_id
+        ))?;
+    }
     delete(&mut client, &job).await?;
+    if let Some(pull) = pull_options(&job).filter(|pull| pull.wait_for_inbox()) {
+        output::warn(&format!(
+            "deliveries of {} no longer wait for the inbox, so unread cancels in {} can miss their records",
+            pull.topic, pull.inbox
+        ));
+    }
     output::note(
         format,
         &format!(

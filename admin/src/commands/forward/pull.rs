@@ -61,7 +61,7 @@ pub enum PullCommand {
         #[arg(long)]
         skip_lost: bool,
     },
-    /// Stop a job and delete it; `start` with the same topics continues where it was
+    /// Stop a job and delete it; `start` with the same topics continues where it was. Held records are then delivered without waiting for cancels
     Stop {
         /// The job's name [default: the only job]
         job: Option<String>,

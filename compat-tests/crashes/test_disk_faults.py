@@ -364,7 +364,9 @@ def torn(report, scratch):
                     exact = found == sent[:16] and offset == 16 and again == [*sent[:16], b"next"]
                     outcomes["exact prefix" if exact else "WRONG"] += 1
                     report.promise(exact, f"{stop}, {cut} bytes cut: {len(found)} records, next offset {offset}")
-                    report.promise(broker.log_since(mark, "cut|torn|shorter"), f"{stop}, {cut} bytes cut: not a word in the log")
+                    # Without its whole last batch, the file is the same as after a kill before that append: nothing is torn.
+                    is_whole = stop == "kill" and cut == last
+                    report.promise(is_whole or broker.log_since(mark, "cut|torn|shorter"), f"{stop}, {cut} bytes cut: not a word in the log")
                 except (DidNotStart, ReadFailed) as error:
                     outcomes[f"refused: {str(error)[:50]}"] += 1
                     # After a clean stop the end is known: a shorter file is damage, and refusing it is right.

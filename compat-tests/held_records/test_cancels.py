@@ -193,6 +193,19 @@ def test_a_cancel_in_the_inbox_wins_while_the_job_is_paused(node: Node, scratch:
         wait_until(f"{expected} arrive", lambda: values(node, "t") == expected, WAIT_S, 0.2)
 
 
+def test_a_pulled_topic_refuses_no_partitioner_and_stop_names_the_risk(node: Node, scratch: Path) -> None:
+    with Node(scratch / "source", scratch / "source.log") as source:
+        create_topic(source.kafka, "t", 6, {"chronos.schedule.enable": "false"})
+        create_topic(node.kafka, "t", 6, {"chronos.schedule.partitioner": "java"})
+        ctl(node, "pull", "start", "t", "--from", source.kafka)
+        assert not any(send_keys(source.kafka, "t", {AFTER: "1h"}))
+        wait_until("all are held", lambda: len(node.rows("schedule", "list", "-t", "t")) == 60, WAIT_S, 0.2)
+        assert not any(send_keys(source.kafka, "t", {CANCEL: "key"}, partitioner="murmur2_random"))
+        assert "topic alter" not in wait_until("the producers are reported", lambda: misplaced(node, "t"), WAIT_S, 0.2)
+        assert "unread cancels in t can miss" in node.ctl("pull", "stop").stderr
+        assert any(send_keys(node.kafka, "t", {AFTER: "1h"}))
+
+
 def test_a_cancel_in_the_inbox_wins_before_records_that_exceed_a_limit(node: Node, scratch: Path) -> None:
     with Node(scratch / "source", scratch / "source.log") as source:
         create_topic(source.kafka, "t", config={"chronos.schedule.enable": "false"})

@@ -46,7 +46,7 @@ const READ_AHEAD: usize = 2;
 pub struct ProduceArgs {
     /// The topic
     pub topic: String,
-    /// The value; without it, each line of standard input is a record
+    /// The value; without it, each line of standard input is a record. A cancel needs none
     #[arg(short, long)]
     pub value: Option<OsString>,
     /// File whose whole content is the value; - reads standard input
@@ -132,13 +132,24 @@ pub(super) async fn run(
             last_header(&args, SCHEDULE_KEY).map(|key| OsString::from_vec(key.to_vec()));
         args.key = args.key.or(schedule_key);
     }
-    let cancels_by_id = last_header(&args, CANCEL).is_some() && !cancels_by_key;
+    let cancels = last_header(&args, CANCEL).is_some();
+    let cancels_by_id = cancels && !cancels_by_key;
     let is_placed = args.partition.is_some() || args.key.is_some() || producer.partitions == 1;
     ensure!(
         is_placed || !cancels_by_id,
-        "each partition of {} has its own schedule ids; name that of the record with --partition, or its key with --key",
+        "each partition of {} has its own schedule ids; name that of the record with --partition",
         args.topic
     );
+    if cancels_by_id
+        && !needs_java
+        && producer.partitions > 1
+        && args.partition.is_none()
+        && args.partitioner.is_none()
+    {
+        output::warn(
+            "the key is placed as librdkafka does; if the record was held with --schedule-key or by another client, this id names another record; --partition is safe",
+        );
+    }
     let default = if needs_java {
         Partitioner::Java
     } else {
@@ -153,7 +164,13 @@ pub(super) async fn run(
     match (&args.value, &args.file) {
         (Some(value), _) => sender.send_one(value.as_bytes()).await?,
         (None, Some(file)) => sender.send_one(&read(file)?).await?,
-        (None, None) => sender.send_lines().await?,
+        // A cancel needs no value.
+        (None, None) if cancels && stdin().is_terminal() => sender.send_one(b"").await?,
+        (None, None) => {
+            if sender.send_lines().await? == 0 && cancels {
+                sender.send_one(b"").await?;
+            }
+        }
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -199,8 +216,8 @@ impl<'a> Sender<'a> {
         self.print(&acks.map_err(|failure| failure.error)?)
     }
 
-    /// Sends each line of standard input as a record, in order. After an error, it sends no further line.
-    async fn send_lines(&mut self) -> anyhow::Result<()> {
+    /// Sends each line of standard input as a record, in order. After an error, it sends no further line. Returns the number of lines.
+    async fn send_lines(&mut self) -> anyhow::Result<usize> {
         if stdin().is_terminal() {
             output::warn("type records, one per line; Ctrl-D ends");
         }
@@ -228,7 +245,7 @@ impl<'a> Sender<'a> {
                 left = left.get(acks.len()..).unwrap_or_default();
             }
         }
-        Ok(())
+        Ok(number - 1)
     }
 }
 

@@ -171,7 +171,7 @@ pub(super) async fn upsert(
             );
         }
         Ok(found) if found.get_ref().schedules.is_empty() => output::warn(HAS_ENDED),
-        Ok(found) => print(format, &found.into_inner().schedules, |row| row)?,
+        Ok(found) => print(format, &found.into_inner().schedules)?,
         Err(status) => {
             let partition = stored.into_inner().partition;
             output::note(
@@ -247,16 +247,16 @@ pub(super) async fn change(
                 .context("the schedule is changed, but cannot be shown")?;
             match after.into_inner().schedules.as_slice() {
                 [] => output::warn(HAS_ENDED),
-                found => print(format, found, |row| row)?,
+                found => print(format, found)?,
             }
         }
         Change::Trigger => {
-            print(format, &before, |row| row)?;
+            print(format, &before)?;
             output::note(format, "a copy is due now; the times of the schedule stay");
         }
-        Change::Cancel { dry_run: false } => print(format, &before, Row::cancelled)?,
+        Change::Cancel { dry_run: false } => print_rows(format, &before, Row::cancelled)?,
         Change::Cancel { dry_run: true } => {
-            print(format, &before, |row| row)?;
+            print(format, &before)?;
             output::note(format, "nothing was cancelled: this was a dry run");
         }
     }
@@ -411,12 +411,16 @@ fn check_found(found: Vec<pb::Schedule>, key: &KeyChoice) -> anyhow::Result<Vec<
 }
 
 /// Prints the held records of one key.
-fn print(format: Format, found: &[pb::Schedule], shown: fn(Row) -> Row) -> anyhow::Result<()> {
+fn print(format: Format, found: &[pb::Schedule]) -> anyhow::Result<()> {
     if found.len() > 1 {
         output::warn(
             "the key is held in several partitions; cancel all but one with schedule cancel --schedule-key and --partition",
         );
     }
+    print_rows(format, found, |row| row)
+}
+
+fn print_rows(format: Format, found: &[pb::Schedule], shown: fn(Row) -> Row) -> anyhow::Result<()> {
     let rows = found
         .iter()
         .map(|one| shown(Row::new(format, one, found.len() > 1)));

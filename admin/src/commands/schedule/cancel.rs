@@ -22,6 +22,10 @@ use crate::{
 const IDS_AT_ONCE: usize = 10_000;
 /// The number of parallel lookups: the node runs this many calls of a connection at the same time.
 const LOOKUPS_AT_ONCE: usize = 64;
+/// The exit status of a shell for a command that SIGINT has ended.
+const INTERRUPTED: u8 = 130;
+const UNFINISHED: &str =
+    "some records may have been cancelled; repeat the command to cancel the others";
 
 /// Selects the held records of a topic to cancel.
 pub(super) enum Records {
@@ -69,6 +73,22 @@ struct Counted {
 }
 
 pub(super) async fn run(
+    client: Client,
+    channel: &Channel,
+    format: Format,
+    selected: (Filter, Records),
+    dry_run: bool,
+) -> anyhow::Result<ExitCode> {
+    tokio::select! {
+        result = cancel(client, channel, format, selected, dry_run) => result,
+        Ok(()) = tokio::signal::ctrl_c(), if !dry_run => {
+            output::warn(&format!("interrupted: {UNFINISHED}"));
+            Ok(ExitCode::from(INTERRUPTED))
+        }
+    }
+}
+
+async fn cancel(
     mut client: Client,
     channel: &Channel,
     format: Format,
@@ -153,9 +173,7 @@ async fn by_filter(
     };
     let answer = with_held_count(watched, client.batch_cancel_scheduled_messages(request)).await;
     if !dry_run && answer.as_ref().is_err_and(grpc::is_lost) {
-        output::warn(
-            "some records may have been cancelled; repeat the command to cancel the others",
-        );
+        output::warn(UNFINISHED);
     }
     let answer = answer.map_err(grpc::to_error)?.into_inner();
     let row = Counted {

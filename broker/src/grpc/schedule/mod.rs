@@ -122,7 +122,7 @@ impl Service {
             let created = held.map_or(i64::MIN, |held| held.created.0);
             if (due.0.saturating_add(CLOCK_SKEW_MAX_MS)..=now.0).contains(&created) {
                 let why = format!(
-                    "must not be before the record was produced ({created} ms); to deliver it at once, call DeliverScheduledMessageNow"
+                    "must not be before the record was produced ({created} ms); to deliver it at once, call DeliverScheduledMessageNow, or run chronosctl schedule fire"
                 );
                 return Err(invalid("deliver_time", why));
             }

@@ -30,6 +30,9 @@ use crate::{
     produce::limits::exceeded_limit,
 };
 
+/// The source of a copy can be an old state of a log. That log may have used so many further offsets as schedule ids.
+const LATER_OFFSETS: i64 = 1 << 30;
+
 /// The most records and about the most bytes of a unit. Producers wait while it is appended.
 const UNIT_RECORDS_MAX: usize = 256;
 const UNIT_BYTES_MAX: usize = 512 << 10;
@@ -169,12 +172,13 @@ impl CopyTarget<'_> {
         Ok(counts)
     }
 
-    /// Leaves the offsets below `end` unused, so that no later record gets one of them as its schedule id. Blocks on the disk.
-    pub fn skip_offsets(&self, end: Offset) -> Result<(), HeldError> {
+    /// Leaves the offsets of another log unused, so that no later record gets one of them as its schedule id. Blocks on the disk.
+    pub fn skip_offsets(&self, source_end: Offset) -> Result<(), HeldError> {
         let first = self.partition.offsets().log_end;
-        if first >= end || self.is_dry_run {
+        if first >= source_end || self.is_dry_run {
             return Ok(());
         }
+        let end = source_end.plus(LATER_OFFSETS);
         while let missing @ 1.. = end.0 - self.partition.offsets().log_end.0 {
             let offsets =
                 BatchHeader::plain(i32::try_from(missing).unwrap_or(i32::MAX), self.now.0);

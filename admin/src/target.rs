@@ -74,6 +74,11 @@ impl Target {
         }
     }
 
+    /// Returns the same target, which reads the file of `--command-config` again.
+    pub fn unread(&self) -> Self {
+        Self::new(self.typed.clone(), self.environment.clone())
+    }
+
     /// Returns whether the command line names a node or a context.
     pub fn is_typed(&self) -> bool {
         let Named { node, context } = &self.typed;

@@ -88,7 +88,7 @@ class Kubelet:
         """Binds a pod to a machine, if the pod and its claims still exist."""
         name, index = pod["metadata"]["name"], int(pod["metadata"]["labels"].get("apps.kubernetes.io/pod-index", 0))
         claims = {claim["metadata"]["name"] for claim in api("GET", f"{self.path}/persistentvolumeclaims")["items"] if "deletionTimestamp" not in claim["metadata"]}
-        needed = {volume["persistentVolumeClaim"]["claimName"] for volume in pod["spec"]["volumes"] if "persistentVolumeClaim" in volume}
+        needed = {volume["persistentVolumeClaim"]["claimName"] for volume in pod["spec"].get("volumes", []) if "persistentVolumeClaim" in volume}
         if name not in self.unschedulable and needed <= claims:
             with suppress(Failure):
                 api("POST", f"{self.path}/pods/{name}/binding", {"metadata": {"name": name}, "target": {"name": f"machine-{index % 3}"}})
@@ -133,6 +133,9 @@ class PodWorker:
 
     def run(self) -> None:
         """Runs the pod until it is deleted. A container that ends is started again."""
+        if self.pod["spec"]["restartPolicy"] == "Never":
+            self.run_once()
+            return
         for container in self.pod["spec"].get("initContainers", []):
             self.start(container, "--rm")
         pid_file = self.kubelet.folder / f"{self.uid}.pid"
@@ -144,6 +147,12 @@ class PodWorker:
             run("podman", "rm", "--force", "--ignore", self.name)
             self.has_started = False
             api("DELETE", self.path, {"gracePeriodSeconds": 0, "preconditions": {"uid": self.uid}})
+
+    def run_once(self) -> None:
+        """Runs the pod of a hook to its end. Its log stays until the pod is deleted."""
+        self.start(self.container, "--detach", "--replace")
+        phase = "Succeeded" if run("podman", "wait", self.name).strip() == "0" else "Failed"
+        api("PATCH", f"{self.path}/status", {"status": {"phase": phase}})
 
     def supervise(self, process: Path) -> None:
         """Probes the container until it ends. Stops it if the pod is deleted; it must end cleanly then."""

@@ -94,6 +94,12 @@ def upgrades(folder: Path) -> None:
         check_orders()
         passed("while a pod refills a new volume, an upgrade stops no other pod and evictions are refused; the upgrade ends when the pod is in sync")
 
+        release.kubectl("rollout", "restart", "statefulset/chronosdb")
+        [updater] = [name for name in release.kubelet.pods() if "updater" in name]
+        chronosctl(updater, "kubernetes", "check", "chronosdb", "--wait")
+        check((deleted := release.take_deleted()) == list(reversed(PODS)), deleted)
+        passed("a script waits for the end of a rolling restart")
+
 
 def extract_earlier_chart(folder: Path) -> Path:
     run("git", "-C", REPOSITORY, "archive", f"--output={folder}/chart.tar", RELEASE_0_2_0, "deploy")
@@ -113,13 +119,19 @@ def earlier_chart(folder: Path) -> None:
         check_upgrade_ends(release, *reversed(PODS))
         passed("the upgrade to this chart waits while a topic has one replica, and then replaces each pod once")
 
-        release.upgrade({"settings": {"max.connections": "many"}})
+        with fails_with("pre-upgrade hooks failed"):
+            release.upgrade({"settings": {"max.connections": "many"}})
+        check("max.connections=many" in (log := logs("chronosdb-check")), log)
+        check("many" not in release.kubectl("get", "statefulset", "chronosdb", "-o", "json"), "the nodes have the wrong setting")
+        passed("a wrong setting fails the upgrade before any pod has it")
+
+        release.upgrade({"settings": {"max.connections": "many"}, "checkSettings": False})
         eventually(lambda: check("max.connections" in (log := logs(PODS[2])) and "many" in log, log))
         time.sleep(OBSERVE_S)
         check((deleted := release.take_deleted()) == [PODS[2]], deleted)
-        release.upgrade({"settings": {"max.connections": 2000000}, "rackLabel": ZONE_LABEL, "external": {"domain": "kafka.test"}}, wait=True)
+        release.upgrade({"settings": {"max.connections": 2000000}, "checkSettings": True, "rackLabel": ZONE_LABEL, "external": {"domain": "kafka.test"}}, wait=True)
         check_orders()
-        passed("a wrong setting stops one pod, the next upgrade corrects it, and helm --wait returns at its end")
+        passed("without that check, a wrong setting stops one pod, the next upgrade corrects it, and helm --wait returns at its end")
 
         nodes = chronosctl(PODS[0], "cluster", "nodes")
         check(re.findall(r"zone-\d", nodes) == ["zone-0", "zone-1", "zone-2"], nodes)

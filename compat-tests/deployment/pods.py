@@ -73,8 +73,8 @@ def options(folder: Path, pod: Object, container: Object) -> list[str]:
         *([] if security["allowPrivilegeEscalation"] else ["--security-opt=no-new-privileges"]),
         *(f"--env={name}={value}" for name, value in variables.items()),
     ]
-    volumes = {volume["name"]: volume for volume in spec["volumes"]}
-    for mount in container["volumeMounts"]:
+    volumes = {volume["name"]: volume for volume in spec.get("volumes", [])}
+    for mount in container.get("volumeMounts", []):
         result.append(f"--volume={prepare_volume(folder, pod, volumes[mount['name']])}:{mount['mountPath']}:{'ro' if mount.get('readOnly') else 'rw'}")
     if "command" in container:
         result.append(f"--entrypoint={json.dumps([expand(word, variables) for word in container['command']])}")

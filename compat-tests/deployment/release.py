@@ -93,7 +93,7 @@ class Release:
     def take_deleted(self) -> list[str]:
         """Returns the pods of nodes that were deleted since the last call."""
         deleted, self.kubelet.deleted = self.kubelet.deleted, []
-        return [name for name in deleted if "updater" not in name]
+        return [name for name in deleted if name.rpartition("-")[2].isdigit() and "updater" not in name]
 
 
 @contextmanager

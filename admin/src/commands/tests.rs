@@ -67,7 +67,7 @@ pull resume | job accept-duplicates skip-lost | |
 pull stop | job | |
 pull run | job until-input-ends | | --job j
 kubernetes update | stateful_set | | -
-kubernetes check | stateful_set | | -
+kubernetes check | stateful_set wait | | -
 kubernetes label | machine label | | -
 schedule list | topic partition after before key header recurring set-aside limit held-twice contains field | after+set-aside before+set-aside contains+held-twice field+held-twice held-twice+set-aside recurring+set-aside | -t t
 schedule get | topic partition id schedule-key | id+schedule-key | -t t 1

@@ -56,6 +56,11 @@ fn each_alert_fires_and_stays_silent_as_expected() {
 #[test]
 fn each_alert_has_two_cases() {
     let rules = read("alerts.yml").unwrap();
+    let is_copied = read("helm/chronosdb/alerts.yml").unwrap() == rules;
+    assert!(
+        is_copied,
+        "run: cp deploy/alerts.yml deploy/helm/chronosdb/"
+    );
     let names = rules.lines().map(str::trim);
     let all: BTreeSet<&str> = names.filter_map(|l| l.strip_prefix("- alert: ")).collect();
     assert!(all.len() > 20, "{all:?}");

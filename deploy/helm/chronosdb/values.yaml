@@ -72,9 +72,11 @@ priorityClassName: ""
 updateStrategy: RollingUpdate
 # New pods run no node, so that you can run `chronosdb restore` or `recover` on their volumes.
 maintenance: false
+# Before an upgrade, a pod with the new image checks the new settings.
+checkSettings: true
 
 podAnnotations: {}
-# Use these for secret settings and for files, such as the login of a forward job.
+# Use these for secret settings and for files, such as the login of a forward job. The updater and that check get them too, except for claims.
 extraEnv: []
 extraVolumes: []
 extraVolumeMounts: []

@@ -30,6 +30,9 @@ pub enum KubernetesCommand {
     Check {
         /// The name of the StatefulSet
         stateful_set: String,
+        /// Wait until they are, for example after kubectl rollout restart
+        #[arg(long)]
+        wait: bool,
     },
     /// Print a label of a machine
     Label {
@@ -48,13 +51,11 @@ pub(super) async fn run(target: &Target, command: KubernetesCommand) -> anyhow::
             let mut terminate = signal(SignalKind::terminate())?;
             let (namespace, mut logged) = (api::namespace()?, String::new());
             loop {
-                let line = take_step(target, &namespace, &stateful_set)
+                // The password in the file of the settings can change.
+                let line = take_step(&target.unread(), &namespace, &stateful_set)
                     .await
                     .unwrap_or_else(|why| format!("waiting: {why:#}"));
-                if line != logged {
-                    output::warn(&line);
-                    logged = line;
-                }
+                log_change(&mut logged, line);
                 if tokio::time::timeout(POLL_EVERY, terminate.recv())
                     .await
                     .is_ok()
@@ -63,12 +64,13 @@ pub(super) async fn run(target: &Target, command: KubernetesCommand) -> anyhow::
                 }
             }
         }
-        KubernetesCommand::Check { stateful_set } => {
-            let (pods, _) = read_pods(&api::namespace()?, &stateful_set)?;
-            ensure!(
-                rollout::next_step(&pods) == Step::Done,
-                "a pod is outdated or not ready; the log of the updater says more"
-            );
+        KubernetesCommand::Check { stateful_set, wait } => {
+            let (namespace, mut logged) = (api::namespace()?, String::new());
+            while let Err(why) = check_updated(&namespace, &stateful_set) {
+                ensure!(wait, why);
+                log_change(&mut logged, format!("waiting: {why:#}"));
+                tokio::time::sleep(POLL_EVERY).await;
+            }
         }
         KubernetesCommand::Label { machine, label } => {
             let object = api::get(&format!("/api/v1/nodes/{machine}"))?;
@@ -79,6 +81,24 @@ pub(super) async fn run(target: &Target, command: KubernetesCommand) -> anyhow::
         }
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// Prints a line unless it was the last one.
+fn log_change(logged: &mut String, line: String) {
+    if line != *logged {
+        output::warn(&line);
+        *logged = line;
+    }
+}
+
+/// Fails unless all pods are up to date and ready.
+fn check_updated(namespace: &str, set: &str) -> anyhow::Result<()> {
+    let (pods, _) = read_pods(namespace, set)?;
+    ensure!(
+        rollout::next_step(&pods) == Step::Done,
+        "a pod is outdated or not ready; the log of the updater says more"
+    );
+    Ok(())
 }
 
 /// Returns the pods that a StatefulSet should have, and their objects.
@@ -121,13 +141,17 @@ fn read_pods(namespace: &str, name: &str) -> anyhow::Result<(Vec<Pod>, Vec<Value
 async fn take_step(target: &Target, namespace: &str, set: &str) -> anyhow::Result<String> {
     let (pods, objects) = read_pods(namespace, set)?;
     let path = |index| format!("/api/v1/namespaces/{namespace}/pods/{set}-{index}");
-    // The request fails if the pod has changed since the decision.
-    let unchanged = |index: usize| json!({"preconditions": {"resourceVersion": objects.get(index).and_then(|pod| pod.pointer("/metadata/resourceVersion"))}});
+    // The request fails if this field of the pod has changed since the decision.
+    let unchanged = |index: usize, field: &str| json!({"preconditions": {field: objects.get(index).and_then(|pod| pod.get("metadata")?.get(field))}});
     match rollout::next_step(&pods) {
         Step::Done => Ok("all pods are up to date".into()),
         Step::WaitFor(index) => bail!("{set}-{index} is not ready"),
         Step::Delete(index) => {
-            api::call(Method::DELETE, &path(index), Some(&unchanged(index)))?;
+            api::call(
+                Method::DELETE,
+                &path(index),
+                Some(&unchanged(index, "resourceVersion")),
+            )?;
             Ok(format!("replacing {set}-{index}, which does not run"))
         }
         Step::Evict(index) => {
@@ -138,8 +162,8 @@ async fn take_step(target: &Target, namespace: &str, set: &str) -> anyhow::Resul
             check_stop(target, index.try_into()?, is_ready)
                 .await
                 .with_context(|| format!("{name} cannot stop"))?;
-            // Unlike a deletion, an eviction cannot succeed together with that of a drain.
-            let eviction = json!({"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": name}, "deleteOptions": unchanged(index)});
+            // Unlike a deletion, an eviction cannot succeed together with that of a drain. One that fails for its version would still use up the budget.
+            let eviction = json!({"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": name}, "deleteOptions": unchanged(index, "uid")});
             api::call(
                 Method::POST,
                 &format!("{}/eviction", path(index)),

@@ -70,3 +70,17 @@ securityContext:
   allowPrivilegeEscalation: false
   capabilities: { drop: [ALL] }
 {{- end -}}
+
+{{/* Returns the extra volumes that pods besides the nodes get. A claim may be attached to another machine, and has no settings. */}}
+{{- define "chronosdb.sharedVolumes" -}}
+{{- range .Values.extraVolumes }}{{ if not .persistentVolumeClaim }}
+- {{ toJson . }}
+{{- end }}{{ end }}
+{{- end -}}
+
+{{/* Returns the mounts of those volumes. */}}
+{{- define "chronosdb.sharedMounts" -}}
+{{- range $mount := .Values.extraVolumeMounts }}{{ range $.Values.extraVolumes }}{{ if and (eq .name $mount.name) (not .persistentVolumeClaim) }}
+- {{ toJson $mount }}
+{{- end }}{{ end }}{{ end }}
+{{- end -}}

@@ -43,7 +43,7 @@ metadata:
   labels:
     {{- merge (include "chronosdb.labels" . | fromYaml) .Values.prometheusRule.labels | toYaml | nindent 4 }}
 spec:
-  {{- /* The file is a link to deploy/alerts.yml. `helm package` copies its content. */}}
+  {{- /* The file is a copy of deploy/alerts.yml: Flux drops links. */}}
   groups:
-    {{- (.Files.Get "alerts.yml" | fromYaml).groups | required "alerts.yml of the chart has no rules; it must be a link to deploy/alerts.yml, or a copy" | toYaml | nindent 4 }}
+    {{- (.Files.Get "alerts.yml" | fromYaml).groups | required "alerts.yml of the chart has no rules; copy deploy/alerts.yml there" | toYaml | nindent 4 }}
 {{- end }}

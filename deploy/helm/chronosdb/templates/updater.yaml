@@ -32,7 +32,9 @@ kind: Deployment
 {{ include "chronosdb.metadata" (list . $name) }}
 spec:
   replicas: 1
-  strategy: { type: Recreate }
+  # With Recreate, a pod on a dead machine would keep the next one from starting. The disruption budget lets two updaters stop only one node.
+  # Helm 3 waits only for the pods that may not be unavailable.
+  strategy: { type: RollingUpdate, rollingUpdate: { maxSurge: 1, maxUnavailable: 0 } }
   # This value means no deadline. A node can need hours to get in sync.
   progressDeadlineSeconds: 2147483647
   selector:
@@ -57,6 +59,9 @@ spec:
             - name: CHRONOS_COMMAND_CONFIG
               value: /etc/chronos/secrets/client.properties
             {{- end }}
+            {{- with .Values.extraEnv }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
           readinessProbe:
             exec:
               command: [chronosctl, kubernetes, check, {{ $set }}]
@@ -68,10 +73,14 @@ spec:
           resources:
             requests: { cpu: 10m, memory: 64Mi }
             limits: { cpu: 500m, memory: 256Mi }
-      {{- if $hasLogins }}
           volumeMounts:
+            {{- include "chronosdb.sharedMounts" . | nindent 12 }}
+            {{- if $hasLogins }}
             - { name: secrets, mountPath: /etc/chronos/secrets, readOnly: true }
+            {{- end }}
       volumes:
+        {{- include "chronosdb.sharedVolumes" . | nindent 8 }}
+        {{- if $hasLogins }}
         - name: secrets
           projected:
             defaultMode: 288
@@ -80,5 +89,5 @@ spec:
               {{- if eq .Values.protocol "SASL_SSL" }}
               - secret: { name: {{ include "chronosdb.secret" (list . "tls") | quote }}, items: [{ key: ca.crt, path: ca.crt }], optional: true }
               {{- end }}
-      {{- end }}
+        {{- end }}
 {{- end }}

@@ -54,7 +54,7 @@ impl Metadata {
         self.members().voters.into_values().collect()
     }
 
-    /// Returns whether this node leads the metadata log, and has all agreed changes.
+    /// Returns whether this node leads the metadata log. It may not have applied all agreed changes yet.
     pub fn is_leader(&self) -> bool {
         self.raft.is_leader()
     }

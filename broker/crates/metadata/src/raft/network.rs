@@ -123,14 +123,21 @@ impl RaftNetworkV2<Types> for RaftPeer {
         rpc: AppendEntriesRequest<Types>,
         option: RPCOption,
     ) -> Result<AppendResult<Types>, RPCError<Types>> {
-        let purpose = if rpc.entries.is_empty() {
-            Purpose::Raft
+        // openraft suggests the interval of heartbeats as the timeout, which a slow link exceeds.
+        let timeouts = self.network.peers.as_ref().map(|peers| peers.timeouts());
+        let (purpose, timeout) = if rpc.entries.is_empty() {
+            // openraft sends no further heartbeat meanwhile. The shorter limit must still suffice to open a connection.
+            (
+                Purpose::Raft,
+                timeouts.map(|timeouts| timeouts.lease().max(timeouts.session / 2)),
+            )
         } else {
-            Purpose::RaftEntries
+            (
+                Purpose::RaftEntries,
+                timeouts.map(|timeouts| timeouts.request()),
+            )
         };
-        // openraft suggests the timeout of a heartbeat, but entries must also be synced.
-        let peers = self.network.peers.as_ref();
-        let timeout = peers.map_or(option.hard_ttl(), |peers| peers.timeouts().request());
+        let timeout = timeout.unwrap_or(option.hard_ttl());
         let response: AppendResponse = self
             .call_json((purpose, Kind::AppendEntries), &rpc, timeout)
             .await?;

@@ -102,7 +102,8 @@ impl Log {
     /// Returns the latest state that is committed, and keeps one that is not yet. `None` if no state is committed.
     fn take_committed(&self, captured: Captured) -> Option<Captured> {
         let mut writer = self.writer();
-        let durable = writer.progress.durable_end();
+        // A new leader's followers may not have fetched yet. What was committed before stays so.
+        let durable = (writer.progress.durable_end()).max(self.committed().high_watermark);
         let kept = writer.captured.take();
         if captured.mark.high_watermark <= durable {
             return Some(captured);

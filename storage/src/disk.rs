@@ -2,6 +2,7 @@
 
 #[cfg(any(test, feature = "crash-disk"))]
 pub mod crash;
+mod file_cache;
 pub mod filesystem_sync;
 mod space;
 pub mod syncs;
@@ -17,7 +18,7 @@ use std::{
 
 use rustix::{buffer::spare_capacity, io::ReadWriteFlags};
 
-pub use self::space::DiskSpace;
+pub use self::{file_cache::FileCache, space::DiskSpace};
 
 /// How to open a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -4,7 +4,7 @@ use std::{io, path::PathBuf};
 
 use thiserror::Error;
 
-/// Why a node does not start with its journal. No journal file was changed.
+/// Why a journal, or its part for one segment, cannot be replayed. No journal file was changed.
 #[derive(Debug, Error)]
 pub enum JournalError {
     /// The file is damaged, or has a format that this release does not know.
@@ -18,9 +18,7 @@ pub enum JournalError {
         why: String,
     },
     /// A segment is damaged, or shorter than it was when the journal was written.
-    #[error(
-        "{segment}: {why}, and the journal continues at {position}; to start without that, move the folder `journal` away"
-    )]
+    #[error("{segment}: {why}, and the journal continues at {position}")]
     Segment {
         /// The segment's file.
         segment: PathBuf,

@@ -1,7 +1,7 @@
-//! Writes the bytes that only the journal has to the segments, at a start.
+//! Writes the bytes that only the journal has to the segments, at a start. A damaged segment is passed over, and only its log stays closed.
 
 use std::{
-    collections::HashMap,
+    collections::{BTreeMap, HashMap},
     io::{self, IoSlice},
     path::{Component, Path, PathBuf},
     sync::{
@@ -11,6 +11,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
+use tracing::error;
 
 use super::{
     copied::{Copied, are_whole_batches},
@@ -25,6 +26,7 @@ use crate::{
     disk::{Disk, DiskFile, OpenMode},
     log::{
         SEGMENT_HEADER_LEN, SegmentHeader, commit::failed_sync, is_half_made, segment_file_name,
+        unreplayed,
     },
 };
 
@@ -120,10 +122,15 @@ pub(super) fn recover(
         disk,
         node_dir,
         open: HashMap::new(),
+        logs: HashMap::new(),
+        unreplayed: BTreeMap::new(),
         recovered: JournalRecovery::default(),
     };
     for (generation, file) in files {
         segments.recover_file(file, generation)?;
+    }
+    for (log, bytes) in &segments.unreplayed {
+        unreplayed::keep(disk, log, bytes).map_err(io_at(log))?;
     }
     let recovered = segments.sync()?;
     Ok((recovered, last_generation))
@@ -191,6 +198,10 @@ struct Segments<'a> {
     node_dir: &'a Path,
     /// Opened segments; `None` for those that do not exist any more.
     open: HashMap<SegmentName, Option<SegmentFile>>,
+    /// The folders of the segments' logs.
+    logs: HashMap<SegmentName, PathBuf>,
+    /// The bytes that damaged segments could not take, by the folder of their log.
+    unreplayed: BTreeMap<PathBuf, Vec<u8>>,
     recovered: JournalRecovery,
 }
 
@@ -217,7 +228,8 @@ impl Segments<'_> {
             for entry in entries(&round) {
                 match entry.map_err(unreadable_there)? {
                     Entry::Segment { id, name, folder } => {
-                        self.open(&name, folder)?;
+                        self.logs.insert(name.clone(), self.node_dir.join(folder));
+                        self.unless_damaged(&name, &[], |this| this.open(&name, folder))?;
                         names.insert(id, name);
                     }
                     Entry::Bytes {
@@ -225,13 +237,20 @@ impl Segments<'_> {
                         position: at,
                         bytes,
                     } => {
-                        self.write(&name_of(&names, id)?, at, bytes)?;
+                        let name = name_of(&names, id)?;
+                        self.unless_damaged(&name, bytes, |this| this.write(&name, at, bytes))?;
                     }
                     Entry::Copied {
                         id,
                         position: at,
                         bytes,
-                    } => self.write_copied(&name_of(&names, id)?, at, &bytes)?,
+                    } => {
+                        // These are deliveries, and their held records are in the log.
+                        let name = name_of(&names, id)?;
+                        self.unless_damaged(&name, &[], |this| {
+                            this.write_copied(&name, at, &bytes)
+                        })?;
+                    }
                 }
             }
             self.recovered.rounds += 1;
@@ -243,6 +262,31 @@ impl Segments<'_> {
         if file.has_later(position, follows)? {
             return Err(file.damaged_at(number, position));
         }
+        Ok(())
+    }
+
+    /// Does a step for a segment. If the step meets damage, or an earlier one for this log has, `bytes` are kept for the operator instead.
+    fn unless_damaged(
+        &mut self,
+        name: &SegmentName,
+        bytes: &[u8],
+        step: impl FnOnce(&mut Self) -> Result<(), JournalError>,
+    ) -> Result<(), JournalError> {
+        let log = self.logs.get(name);
+        if let Some(kept) = log.and_then(|log| self.unreplayed.get_mut(log)) {
+            kept.extend_from_slice(bytes);
+            return Ok(());
+        }
+        let Err(error) = step(self) else {
+            return Ok(());
+        };
+        let Some(log) = self.logs.get(name).filter(|_| error.is_damage()) else {
+            return Err(error);
+        };
+        error!(why = %error, "a segment is damaged, so its log does not get the records of the journal");
+        self.unreplayed.insert(log.clone(), bytes.to_vec());
+        // A sync of this file may fail, too.
+        self.open.insert(name.clone(), None);
         Ok(())
     }
 

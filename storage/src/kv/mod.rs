@@ -17,6 +17,7 @@ use rocksdb::{
     BlockBasedOptions, DB, DBRecoveryMode, DEFAULT_COLUMN_FAMILY_NAME, Direction, IteratorMode,
     Options, WriteBatch, WriteOptions, properties,
 };
+use rustix::process::{Resource, getrlimit};
 use thiserror::Error;
 
 use self::write_log::Durability;
@@ -31,6 +32,9 @@ const INDEX_SPARE_BYTES: u64 = 10 << 20;
 /// by default has up to 256 MB.
 const INDEX_FIRST_LEVEL_BYTES: u64 = 32 << 20;
 const INDEX_LEVEL_GROWTH: f64 = 5.0;
+/// The limits of the open files of a store.
+const OPEN_FILES_MIN: i32 = 64;
+const OPEN_FILES_MAX: i32 = 1 << 16;
 /// The most keys of one lookup. Each value that is found keeps its block in memory.
 const KEYS_PER_LOOKUP: usize = 128;
 /// The size of Bloom filters. With 10 bits, a lookup reads 1 % of the files that lack its key.
@@ -215,7 +219,10 @@ impl Kv {
             Durability::EachWrite => options.set_write_buffer_size(WRITE_BUFFER_BYTES),
             Durability::Lazy => tune_for_index(&mut options),
         }
-        options.set_max_open_files(64);
+        options.set_max_open_files(match durability {
+            Durability::EachWrite => OPEN_FILES_MIN,
+            Durability::Lazy => open_files_of_index(),
+        });
         // With the default of 64 shards, each keeps one file open. Two files of a shard would read their filters again for each lookup.
         options.set_table_cache_num_shard_bits(0);
         options.set_keep_log_file_num(2);
@@ -350,6 +357,17 @@ fn tune_for_index(options: &mut Options) {
     options.set_write_buffer_size(INDEX_WRITE_BUFFER_BYTES);
     options.set_max_bytes_for_level_base(INDEX_FIRST_LEVEL_BYTES);
     options.set_max_bytes_for_level_multiplier(INDEX_LEVEL_GROWTH);
+    // Larger levels have larger files, so that few descriptors suffice: 256 MiB in the fourth level.
+    options.set_target_file_size_base(INDEX_FIRST_LEVEL_BYTES);
+    options.set_target_file_size_multiplier(2);
+}
+
+/// Returns a sixteenth of the process's open files. A lookup in a table that is not open reads its whole filter and index.
+fn open_files_of_index() -> i32 {
+    let files = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
+    i32::try_from(files / 16)
+        .unwrap_or(i32::MAX)
+        .clamp(OPEN_FILES_MIN, OPEN_FILES_MAX)
 }
 
 fn hex(bytes: &[u8]) -> String {

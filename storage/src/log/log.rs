@@ -90,6 +90,8 @@ pub struct Log {
     pub(super) uncheckpointed: AtomicU64,
     /// Whether a scrub has read all segments since the log was opened.
     pub(super) is_scrubbed: AtomicBool,
+    /// Whether the folder must be searched for the marks of [`Self::suspicious_cuts`].
+    pub(super) may_have_suspicious_cuts: AtomicBool,
     /// Whether the start of a leader epoch was noted, and not synced yet.
     pub(super) has_unsynced_epoch: AtomicBool,
     pub(super) segments: RwLock<Arc<Vec<Arc<Segment>>>>,

@@ -66,6 +66,7 @@ pub use read::walk::AppendTime;
 pub use read::{Batches, Chunk, FileSlice, ReadResult, ReadUpTo, StoredFrame};
 pub use recovery::RecoveryReport;
 pub use recovery::segments_left::{SegmentsLeft, segments_left};
+pub(crate) use recovery::unreplayed;
 pub use replication::cut::{Cut, CutUnits, UnitId};
 pub use replication::description::LogDescription;
 pub use replication::role::Role;

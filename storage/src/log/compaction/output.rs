@@ -5,7 +5,7 @@ use std::{
     sync::Arc,
 };
 
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 
 use super::{
     Closed, Compacted, CompactionHooks,
@@ -237,6 +237,7 @@ impl Log {
             index: RwLock::new(out.index),
             damages: RwLock::default(),
             is_suspect: false.into(),
+            fresh_tail: Mutex::default(),
         })))
     }
 }

@@ -1,6 +1,6 @@
 //! The result of a read: bytes in memory, and parts of segment files that can be sent without a copy.
 
-use std::{io, ops::Range, sync::Arc};
+use std::{io, ops::Range, sync::Arc, time::Instant};
 
 use bytes::Bytes;
 
@@ -94,6 +94,19 @@ pub struct ReadResult {
 }
 
 impl ReadResult {
+    /// Returns whether this process is known to have just written all these bytes. Others may be damaged.
+    pub fn is_just_written(&self, now: Instant) -> bool {
+        let first = self.chunks.iter().find_map(|chunk| match chunk {
+            Chunk::File(slice) => Some(slice.position),
+            Chunk::Bytes(_) => None,
+        });
+        let Some((segment, position)) = self.segment.as_ref().zip(first) else {
+            return true;
+        };
+        let size = segment.index.read().size;
+        segment.fresh_tail.lock().has(position, size, now)
+    }
+
     /// Reads all chunks, so that they are in the page cache.
     pub fn read_ahead(&self) -> io::Result<()> {
         let mut scratch = [0; 16 << 10];

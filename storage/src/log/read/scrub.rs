@@ -100,9 +100,11 @@ impl Log {
 
     /// Returns whether the whole batches of a read are valid, and have no later epoch than the log. Blocks on the disk.
     pub fn verify(&self, read: &ReadResult) -> bool {
-        let epoch = self.offsets().epoch.0;
+        // A single node begins no leader epoch in its logs.
+        let epoch = Some(self.offsets().epoch.0).filter(|epoch| *epoch >= 0);
+        let has_known_epoch = |of_batch| epoch.is_none_or(|epoch| of_batch <= epoch);
         let is_valid = read.batches().is_ok_and(|mut batches| {
-            batches.all(|batch| batch.is_ok_and(|batch| batch.header.leader_epoch <= epoch))
+            batches.all(|batch| batch.is_ok_and(|batch| has_known_epoch(batch.header.leader_epoch)))
         });
         if !is_valid && let Some(segment) = &read.segment {
             segment.suspect();

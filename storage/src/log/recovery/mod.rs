@@ -16,15 +16,16 @@ mod checkpointing;
 pub(super) mod open;
 pub(super) mod segments_left;
 mod torn_tail;
+pub(crate) mod unreplayed;
 
 use std::{cell::LazyCell, sync::Arc};
 
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 use tracing::{info, warn};
 
 use self::{
     checkpoint_file::Checkpoint,
-    torn_tail::{cut, damage},
+    torn_tail::{Invalid, classify, cut, mark_suspicious},
 };
 use super::{
     append::times::{LogFiles, produced_by},
@@ -110,6 +111,7 @@ pub(super) fn recover(
         let path = options.dir.join(folder);
         disk.create_dir_all(&path).map_err(io_at(&path))?;
     }
+    unreplayed::check(disk, &options.dir)?;
     let begins = LogStart::read(disk, &options.dir);
     compaction::finish(disk, &options.dir).map_err(io_at(&options.dir))?;
     retention::remove_leftovers(disk, &options.dir, begins).map_err(io_at(&options.dir))?;
@@ -313,6 +315,7 @@ pub(super) fn read_segments(
             index: RwLock::new(index),
             damages: RwLock::default(),
             is_suspect: false.into(),
+            fresh_tail: Mutex::default(),
         });
         if !last && i + 1 >= known_count {
             recovered.unindexed.push(Arc::clone(&segment));
@@ -440,12 +443,16 @@ fn scan(
                     file.file.set_len(at).map_err(io_at(&file.path))?;
                     break;
                 }
-                if let Some(why) = damage(file, &scanner, &why).map_err(io_at(&file.path))? {
+                let invalid = classify(file, &scanner, &why).map_err(io_at(&file.path))?;
+                if let Invalid::Damage(why) = invalid {
                     return Err(corrupt(&file.path, at, why));
                 }
                 let frame_at = scanner.stopped().frame_at;
                 report.cut_damage = is_written_whole(&*file.file, frame_at, file.len, next)
                     .map_err(io_at(&file.path))?;
+                if report.cut_damage || matches!(invalid, Invalid::BeforeLostSector) {
+                    mark_suspicious(options, next);
+                }
                 cut(options, file, at, next, &why, report).map_err(io_at(&file.path))?;
                 break;
             }

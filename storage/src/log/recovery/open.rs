@@ -156,6 +156,7 @@ impl Log {
             uncheckpointed: AtomicU64::new(report.scanned_bytes),
             has_unsynced_epoch: false.into(),
             is_scrubbed: false.into(),
+            may_have_suspicious_cuts: true.into(),
             segments: RwLock::new(Arc::new(opened.segments)),
             committed: RwLock::new(opened.committed),
             unstable: RwLock::new(opened.unstable),

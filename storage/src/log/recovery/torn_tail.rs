@@ -3,6 +3,7 @@
 use std::{
     io::{self, IoSlice},
     path::{Path, PathBuf},
+    sync::atomic::Ordering::Relaxed,
 };
 
 use tracing::warn;
@@ -25,12 +26,21 @@ use crate::{
 /// Of a larger torn tail, only an empty file is kept.
 const CUT_KEPT_MAX: u64 = 16 << 20;
 
-/// Returns why the invalid unit that stopped the scan is damage; `None` if it is a torn tail.
-pub(super) fn damage(
-    file: &SegmentFile,
-    scanner: &Scanner,
-    why: &str,
-) -> io::Result<Option<String>> {
+/// The suffix of the empty file that marks a cut as suspicious.
+const SUSPICIOUS: &str = "suspicious";
+
+/// What an invalid unit in the last segment is.
+pub(super) enum Invalid {
+    /// Nothing valid follows it.
+    Last,
+    /// A sector of zeros lies before valid bytes. A power loss leaves that, but so does a disk that loses a sector.
+    BeforeLostSector,
+    /// It is damaged, for this reason.
+    Damage(String),
+}
+
+/// Decides about the invalid unit that stopped the scan.
+pub(super) fn classify(file: &SegmentFile, scanner: &Scanner, why: &str) -> io::Result<Invalid> {
     let stopped = scanner.stopped();
     let next = scanner.next_offset();
     let (until, why) = if stopped.misplaced {
@@ -38,7 +48,7 @@ pub(super) fn damage(
     } else {
         let valid = valid_batch_after(&*file.file, stopped.search_from, file.len, next)?;
         let Some(valid) = valid else {
-            return Ok(None);
+            return Ok(Invalid::Last);
         };
         (
             valid,
@@ -46,7 +56,11 @@ pub(super) fn damage(
         )
     };
     let torn = has_lost_sector(&*file.file, stopped.frame_at, until, next)?;
-    Ok((!torn).then_some(why))
+    Ok(if torn {
+        Invalid::BeforeLostSector
+    } else {
+        Invalid::Damage(why)
+    })
 }
 
 /// Cuts a segment at the position `at`, and keeps the removed bytes in `meta/`.
@@ -76,7 +90,35 @@ pub(super) fn cut(
     Ok(())
 }
 
+/// Notes, before a cut, that it may remove acked records.
+pub(super) fn mark_suspicious(options: &LogOptions, next: Offset) {
+    let mark = kept_path(&options.dir, next).with_extension(SUSPICIOUS);
+    if let Err(cause) = keep(&*options.disk, &mark, &[]) {
+        warn!(file = %mark.display(), %cause, "a cut that may have removed acked records could not be marked");
+    }
+}
+
 impl Log {
+    /// Returns the marks of the cuts that may have removed acked records. An operator confirms such a loss by removing its mark.
+    pub fn suspicious_cuts(&self) -> Vec<PathBuf> {
+        if !self.may_have_suspicious_cuts.load(Relaxed) {
+            return Vec::new();
+        }
+        let meta = self.dir.join("meta");
+        // The next call tries again.
+        let Ok(names) = self.disk.list(&meta) else {
+            return Vec::new();
+        };
+        let paths = names.into_iter().map(|(name, _)| meta.join(name));
+        let marks: Vec<_> = paths
+            .filter(|path| path.extension().is_some_and(|suffix| suffix == SUSPICIOUS))
+            .collect();
+        // Only a start cuts a log.
+        self.may_have_suspicious_cuts
+            .store(!marks.is_empty(), Relaxed);
+        marks
+    }
+
     /// Returns whether this start or an earlier one has cut a tail at the current log end. It may have had committed records.
     pub fn ends_at_cut(&self) -> bool {
         self.disk

@@ -14,6 +14,7 @@
 //! ```
 
 pub(super) mod files;
+mod fresh_tail;
 pub(super) mod index;
 pub(super) mod manifest;
 pub(super) mod open;

@@ -9,9 +9,9 @@ use std::{
     },
 };
 
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 
-use super::index::SegmentIndex;
+use super::{fresh_tail::FreshTail, index::SegmentIndex};
 use crate::{
     disk::{DiskFile, is_of_place},
     units::Offset,
@@ -46,6 +46,7 @@ pub(crate) struct Segment {
     pub(crate) damages: RwLock<Vec<Damage>>,
     /// Whether a read has failed since the last scrub. That proves no damage: a reader can meet a truncation.
     pub(crate) is_suspect: AtomicBool,
+    pub(crate) fresh_tail: Mutex<FreshTail>,
 }
 
 impl Segment {

@@ -5,7 +5,7 @@ use std::{
     sync::Arc,
 };
 
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 
 use super::{SEGMENT_HEADER_LEN, SegmentHeader, file_name, index::SegmentIndex, open::Segment};
 use crate::{
@@ -142,5 +142,6 @@ pub(crate) fn create_segment(
         index: RwLock::new(SegmentIndex::empty(header.first_offset)),
         damages: RwLock::default(),
         is_suspect: false.into(),
+        fresh_tail: Mutex::default(),
     }))
 }

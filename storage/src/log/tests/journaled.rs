@@ -526,12 +526,13 @@ fn a_segment_that_ends_before_the_journal_goes_on_is_refused() {
     let cut = disk.synced_copy();
     cut.set_bytes(&path, &whole[..64]).unwrap();
     let why = Node::open(&cut, model.incarnations).err().unwrap();
-    let expected = format!(
-        "it ends at 64, and the journal continues at {}",
-        whole.len()
-    );
-    assert!(why.contains(&expected), "{why}");
+    assert!(why.contains("t-1/meta/unreplayed.bytes"), "{why}");
     assert_eq!(cut.bytes(&path).unwrap(), &whole[..64]);
+    // The journal is obsolete now. After a power loss, the log still stays closed, and its folder has the batch.
+    let cut = cut.crash(0);
+    assert_eq!(Node::open(&cut, model.incarnations).err(), Some(why));
+    let kept = cut.bytes(&dir_of(1).join("meta/unreplayed.bytes"));
+    assert_eq!(kept.unwrap().len(), whole.len() - 64);
 }
 
 /// A topic is deleted and created again while the journal has bytes of the first one, and the node stops while it creates the folder.
@@ -563,7 +564,7 @@ fn the_journal_of_a_deleted_log_is_not_written_to_a_new_one() {
 /// A segment without its header is damage if its log was opened before, unless an earlier segment is of another topic.
 #[test]
 fn a_segment_without_a_header_is_refused_where_its_log_was() {
-    let (disk, model, _) = five_rounds();
+    let (disk, model, acked) = five_rounds();
     let path = dir_of(1).join("segments/00000000000000000000.log");
     let owner = dir_of(1).join("meta/partition.json");
     disk.open(&owner, OpenMode::Create).unwrap();
@@ -573,7 +574,11 @@ fn a_segment_without_a_header_is_refused_where_its_log_was() {
         cut.set_bytes(&path, header).unwrap();
         cut.open(&owner, OpenMode::Create).unwrap();
         let why = Node::open(&cut, model.incarnations).err().unwrap();
-        assert!(why.contains("its header is cut off"), "{why}");
+        assert!(why.contains("t-1/meta/unreplayed.bytes"), "{why}");
+        for other in [0, 2] {
+            let log = open_log(&cut, other, model.incarnations[other]).unwrap();
+            assert_eq!(ends(&log)[2], acked[other]);
+        }
         assert_eq!(cut.bytes(&path).unwrap(), header);
     }
 }

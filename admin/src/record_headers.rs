@@ -18,9 +18,6 @@ pub const SCHEDULER_TARGET_KEY: &str = "scheduler-target-key";
 /// The topic of the target to which `chronosctl forward` writes the record.
 pub const TARGET_TOPIC: &str = "chronos-target-topic";
 
-/// An inbox that the record has passed, as `<cluster id>/<topic>`. No forward job writes the record there.
-pub const PULLED_FROM: &str = "__pull.source";
-
 /// The name and the value of a header.
 pub type Header<'a> = (&'a [u8], Option<&'a [u8]>);
 

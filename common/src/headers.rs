@@ -52,6 +52,8 @@ pub const CREATED_AT: &str = "chronos-created-at";
 pub const APPLIED: &str = "chronos-applied";
 /// The reason why a held record is set aside. Stored in logs.
 pub const SET_ASIDE: &str = "chronos-set-aside";
+/// An inbox that the record has passed, as `<cluster id>/<topic>`. No forward job writes the record there.
+pub const PULLED_FROM: &str = "__pull.source";
 
 /// The commands that a record with a delivery time loses, also if it was overdue and never held. A copy of it would otherwise act with them.
 pub const ONLY_WHILE_HELD: [&str; 3] = [SCHEDULE_KEY, DELIVER_SPREAD, DELIVER_BY];

@@ -108,6 +108,7 @@ class Cluster:
         *,
         cuttable: bool = False,
         ahead_s: Sequence[int] = (0, 0, 0),
+        settable_clocks: bool = False,
         disks: dict[int, Any] | None = None,
         speed: Speed = FULL_SPEED,
         own_sources: bool = False,
@@ -119,7 +120,7 @@ class Cluster:
         self.network = free_network()
         self.links: Links | None = None
         libraries = []
-        if any(ahead_s):
+        if any(ahead_s) or settable_clocks:
             libraries.append(library(scratch, "clock"))
         if cuttable or speed.mbit or speed.round_trip_ms:
             libraries.append(library(scratch, "peer_proxy"))
@@ -142,6 +143,12 @@ class Cluster:
         settings = [f"node.id={number}", f"cluster.seeds={seeds}", f"cluster.listen={self.network}.{number}:9093"]
         settings += [setting.replace("{node}", str(number)) for setting in self.settings]
         return Node(folder, self.scratch / f"node-{number}.log", settings, wrapper, host=f"{self.network}.{number}", number=number)
+
+    def set_clock(self, node: Node, ahead_s: int) -> None:
+        """Lets the clock of a node jump. That needs `settable_clocks`."""
+        # The node has mapped the file, so it must not become shorter.
+        with (self.scratch / f"clock-{node.number}").open("r+b") as file:
+            file.write(struct.pack("=q", ahead_s))
 
     def __enter__(self) -> Cluster:
         try:

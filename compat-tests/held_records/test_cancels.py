@@ -122,6 +122,9 @@ def test_one_missed_cancel_and_added_partitions_are_reported(node: Node) -> None
 def test_produce_does_not_guess_the_partition_of_an_id(node: Node) -> None:
     create_topic(node.kafka, "t", 50)
     assert "its own schedule ids" in node.ctl("produce", "t", "-v", "", "-H", f"{CANCEL}=0").stderr
+    assert "--partition is safe" in node.ctl("produce", "t", "-k", "k", "-H", f"{CANCEL}=0").stderr
+    # A cancel needs no value.
+    assert [ctl(node, "produce", "t", "-s", "k", *more)[0]["effect"] for more in (("-v", "v", "--deliver-after", "1h"), ("-H", f"{CANCEL}=key"))] == ["held", "cancelled"]
     assert [ctl(node, "produce", "t", "-v", "v", "--message-id", "1")[0]["effect"] for _ in range(3)] == ["delivered", "duplicate", "duplicate"]
 
 
@@ -169,7 +172,8 @@ def test_an_id_of_the_source_of_a_copy_cancels_nothing(node: Node, scratch: Path
             create_topic(each.kafka, "t")
         ids = offsets(source.kafka, "t", *((value, {AFTER: "1h"}) for value in "abc"))
         ctl(node, "schedule", "copy", "-t", "t", "--source", source.grpc)
-    offsets(node.kafka, "t", *(("", {CANCEL: str(old)}) for old in ids))
+    # If the source is a copied folder, the original has also used the next ids.
+    offsets(node.kafka, "t", *(("", {CANCEL: str(old)}) for old in range(ids[0], ids[-1] + 10)))
     assert [row["value"] for row in ctl(node, "schedule", "list", "-t", "t")] == ["a", "b", "c"]
 
 
@@ -191,6 +195,20 @@ def test_a_cancel_in_the_inbox_wins_while_the_job_is_paused(node: Node, scratch:
         expected = ["version 4", "unpaid"] if waits else ["paid", "unpaid", *(f"version {number}" for number in range(5))]
         ctl(node, "pull", "resume", "t")
         wait_until(f"{expected} arrive", lambda: values(node, "t") == expected, WAIT_S, 0.2)
+
+
+def test_schedules_that_wait_in_the_inbox_lose_no_occurrence(node: Node, scratch: Path) -> None:
+    with Node(scratch / "source", scratch / "source.log") as source:
+        create_topic(source.kafka, "t", config={"chronos.schedule.enable": "false"})
+        ctl(node, "pull", "start", "t", "--from", source.kafka)
+        ctl(node, "produce", "t", "-s", "changed", "-v", "old", "--repeat", "@yearly")
+        ctl(node, "pull", "pause", "t")
+        due_ms = now_ms() + 2_000
+        offsets(source.kafka, "t", *((key, {KEY: key, "chronos-repeat": "@every 24h", AT: str(due_ms)}) for key in ("new", "changed")))
+        is_in_time = now_ms() < due_ms - 250
+        wait_until("the first time has passed", lambda: now_ms() > due_ms, WAIT_S)
+        ctl(node, "pull", "resume", "t")
+        wait_until("both arrive", lambda: not is_in_time or sorted(values(node, "t")) == ["changed", "new"], WAIT_S, 0.2)
 
 
 def test_a_pulled_topic_refuses_no_partitioner_and_stop_names_the_risk(node: Node, scratch: Path) -> None:

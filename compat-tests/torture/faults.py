@@ -188,6 +188,24 @@ def pause(world: World, rng: random.Random) -> None:
 
 
 @fault
+def wrong_clock(world: World, rng: random.Random) -> None:
+    """Sets the clock of a node ahead or back, and restarts it or another node meanwhile."""
+    wrong, restarted = rng.choices(world.cluster.nodes, k=2)
+    ahead_s = rng.choice([-1, 1]) * rng.choice([3_600, 30 * 86_400])
+    world.settle()
+    with world.unplanned(f"the clock of node {wrong.number} is {ahead_s} s ahead, and node {restarted.number} is restarted"):
+        world.cluster.set_clock(wrong, ahead_s)
+        time.sleep(rng.uniform(0, 4))
+        rng.choice([end, crash])(restarted)
+        time.sleep(rng.uniform(0, 4))
+        restarted.start()
+        time.sleep(rng.uniform(0, 4))
+        world.cluster.set_clock(wrong, 0)
+        # The others remember a fast clock for four seconds, and the next fault may make another one wrong.
+        time.sleep(5)
+
+
+@fault
 def empty_folder(world: World, rng: random.Random) -> None:
     """Replaces the disk of a node."""
     node = rng.choice(world.cluster.nodes)

@@ -101,7 +101,7 @@ def run_round(options: argparse.Namespace) -> bool:
             for number in numbers
         }
         settings = [*SETTINGS, *(setting for load in all_loads(options.loads) for setting in load.settings(scratch))]
-        cluster = stack.enter_context(Cluster(scratch, settings, cuttable=True, disks=disks, wrapper=BEFORE_CLIENTS))
+        cluster = stack.enter_context(Cluster(scratch, settings, cuttable=True, settable_clocks=True, disks=disks, wrapper=BEFORE_CLIENTS))
         world = World(cluster, random.Random(options.seed), stack)
         loads = [load(world) for load in all_loads(options.loads)]
         wrong = torture(world, loads, options)

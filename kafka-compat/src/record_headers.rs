@@ -124,33 +124,44 @@ impl Alias {
         Ok(match self.unit {
             AliasUnit::Seconds => number.saturating_mul(1_000),
             AliasUnit::Millis => number,
-            AliasUnit::AfterSeconds => arrival.after(number.saturating_mul(1_000)),
-            AliasUnit::AfterMillis => arrival.after(number),
+            AliasUnit::AfterSeconds => arrival.after(number.saturating_mul(1_000))?,
+            AliasUnit::AfterMillis => arrival.after(number)?,
         })
     }
 }
 
-/// The time at which a record arrives.
+/// The time at which a record arrives. In a cluster, it has two bounds.
 #[derive(Clone, Copy, Debug)]
 pub struct Arrival {
-    /// The time by which records are delivered. In a cluster, it lags while links are slow.
-    pub now_ms: i64,
-    /// The time at which a delay begins. It does not lag, so that links which recover do not shorten the delay.
-    pub delay_start_ms: i64,
+    /// A time that has passed. A record with this due time is overdue.
+    pub earliest_ms: i64,
+    /// It is not later than this.
+    pub latest_ms: i64,
+    /// Whether the clocks disagree, so that the bounds can be far apart.
+    pub is_disputed: bool,
 }
 
 impl Arrival {
     /// Returns an arrival by a single clock.
     pub const fn at(now_ms: i64) -> Self {
         Self {
-            now_ms,
-            delay_start_ms: now_ms,
+            earliest_ms: now_ms,
+            latest_ms: now_ms,
+            is_disputed: false,
         }
+    }
+
+    /// Fails if the time is too uncertain to count from it.
+    pub(crate) fn check_agreed(self) -> Result<(), HeaderRefused> {
+        if self.is_disputed {
+            return Err(HeaderRefused::ClocksDisagree);
+        }
+        Ok(())
     }
 
     /// Fails if a record would be held for longer than `max_delay_ms`.
     pub(crate) fn check_delay(self, due: i64, max_delay_ms: i64) -> Result<(), HeaderRefused> {
-        let now_ms = self.delay_start_ms;
+        let now_ms = self.latest_ms;
         if due.saturating_sub(now_ms) <= max_delay_ms {
             return Ok(());
         }
@@ -159,13 +170,17 @@ impl Arrival {
         )))
     }
 
-    fn after(self, delay_ms: i64) -> i64 {
-        match delay_ms {
-            0 => self.now_ms,
-            _ => self.delay_start_ms.saturating_add(delay_ms),
+    fn after(self, delay_ms: i64) -> Result<i64, HeaderRefused> {
+        if delay_ms == 0 {
+            return Ok(self.earliest_ms);
         }
+        self.check_agreed()?;
+        Ok(self.latest_ms.saturating_add(delay_ms))
     }
 }
+
+/// The message of [`HeaderRefused::ClocksDisagree`].
+pub(crate) const CLOCKS_DISAGREE: &str = "the clocks of the nodes disagree, so the time of arrival is not known; try again, and see chronosctl cluster health";
 
 /// The reason why a record is refused because of its headers.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -174,12 +189,16 @@ pub enum HeaderRefused {
     Malformed(String),
     /// The delivery time is later than `schedule.max.delay.ms` allows.
     TooFar(String),
+    /// The record is valid, but its time counts from its arrival, about which the clocks of the nodes disagree.
+    ClocksDisagree,
 }
 
 impl std::fmt::Display for HeaderRefused {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let (Self::Malformed(why) | Self::TooFar(why)) = self;
-        f.write_str(why)
+        f.write_str(match self {
+            Self::Malformed(why) | Self::TooFar(why) => why,
+            Self::ClocksDisagree => CLOCKS_DISAGREE,
+        })
     }
 }
 
@@ -325,7 +344,7 @@ impl<'a> ChronosHeaders<'a> {
                 return Err(HeaderRefused::Malformed(why));
             }
             (Some(at), None) => time(DELIVER_AT, at)?,
-            (None, Some(after)) => arrival.after(span(DELIVER_AFTER, after)?),
+            (None, Some(after)) => arrival.after(span(DELIVER_AFTER, after)?)?,
         };
         arrival.check_delay(due, max_delay_ms)?;
         Ok(Some(DueTime(due)))

@@ -177,7 +177,10 @@ pub fn check_produce(records: Option<Bytes>, rules: &RecordRules) -> Result<Chec
         may_have_chronos_header,
     } = check_records(&batch.header, &plain, rules).map_err(looked_into)?;
     if rules.log_append_time {
-        batch.header = stamp_append_time(&batch, rules.arrival.now_ms);
+        if rules.arrival.is_disputed {
+            return Err(Refusal::clocks_disagree());
+        }
+        batch.header = stamp_append_time(&batch, rules.arrival.latest_ms);
     } else if batch.header.max_timestamp != max_timestamp || batch.header.log_append_time() {
         // The largest timestamp is computed, because lookups by time use it and the client's value may be wrong. The
         // topic decides on the timestamp type.
@@ -403,9 +406,9 @@ fn check_records(
         // The time limits do not apply to records without a timestamp.
         if !rules.log_append_time && timestamp != NO_TIMESTAMP {
             let before =
-                rules.arrival.now_ms.saturating_sub(timestamp) > rules.timestamp_before_max_ms;
+                rules.arrival.earliest_ms.saturating_sub(timestamp) > rules.timestamp_before_max_ms;
             let after =
-                timestamp.saturating_sub(rules.arrival.now_ms) > rules.timestamp_after_max_ms;
+                timestamp.saturating_sub(rules.arrival.latest_ms) > rules.timestamp_after_max_ms;
             if (before || after) && bad_times.len() < RECORD_ERRORS_MAX {
                 bad_times.push((expected, format!("timestamp {timestamp} is out of range")));
             }

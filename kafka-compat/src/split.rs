@@ -22,8 +22,8 @@ use self::{command::Command, refused::Refused, timing::Timing, visible::VisibleR
 use crate::{
     message_ids::{MessageId, MessageIdHash},
     record_headers::{
-        CANCEL, Cancelled, ChronosHeaders, MESSAGE_ID, REPEAT_STATE, SCHEDULE_KEY, SET_ASIDE_DUE,
-        is_reserved, set_aside_headers,
+        CANCEL, Cancelled, ChronosHeaders, HeaderRefused, MESSAGE_ID, REPEAT_STATE, SCHEDULE_KEY,
+        SET_ASIDE_DUE, is_reserved, set_aside_headers,
     },
     records::{MessageIds, RecordRules, Refusal},
 };
@@ -62,6 +62,8 @@ pub struct Upsert {
     pub schedule: Schedule,
     /// The occurrence that is held if the schedule is new.
     pub first: recurrence::Held,
+    /// The time at which a pulled record was sent to its inbox. The upsert acts as if it had arrived then.
+    pub sent_ms: Option<i64>,
     /// Whether an earlier record of the batch has ended the schedule that the key had.
     pub begins_anew: bool,
 }
@@ -183,7 +185,7 @@ impl<'a> Split<'a> {
                 self.rest.leave_out(at);
                 return self.cancel(record, &sent, cancelled);
             }
-            Err(why) if rules.headers.sets_aside => {
+            Err(why) if rules.headers.sets_aside && why != HeaderRefused::ClocksDisagree => {
                 self.rest.leave_out(at);
                 return self.set_aside(record, &sent, why.to_string());
             }
@@ -208,24 +210,25 @@ impl<'a> Split<'a> {
                 self.held.late_copies += u64::from(parsed.has_copied_deadline());
                 (Effect::Dropped, due, None)
             }
-            Timing::Recurring(schedule, first) => {
-                (Effect::Held, DueTime(first.due), Some((schedule, first)))
+            Timing::Recurring(recurring) => {
+                (Effect::Held, DueTime(recurring.first.due), Some(recurring))
             }
         };
         self.rest.leave_out(at);
-        let state = recurring.as_ref().map(|(_, first)| first.state);
+        let state = recurring.as_ref().map(|recurring| recurring.first.state);
         let count = self.write_held_headers(record, (&sent, &parsed), state)?;
         self.hold(record, count, (due, key.clone(), state.is_some()))?;
         if let Some(key) = key {
-            let upsert = recurring.map(|(schedule, first)| Upsert {
+            let upsert = recurring.map(|recurring| Upsert {
                 offset_delta: record.offset_delta,
                 begins_anew: self.newest.get(&key).is_some_and(|before| {
                     let upsert = before.as_ref().and_then(|held| held.upsert.as_ref());
                     upsert.is_none_or(|upsert| upsert.begins_anew)
                 }),
                 key: key.clone(),
-                schedule,
-                first,
+                schedule: recurring.schedule,
+                first: recurring.first,
+                sent_ms: recurring.sent_ms,
             });
             let held = Held {
                 offset_delta: record.offset_delta,
@@ -444,7 +447,7 @@ impl<'a> Split<'a> {
 
     fn created(&self, record: &RecordRef<'_>) -> i64 {
         if self.rules.log_append_time {
-            return self.rules.arrival.now_ms;
+            return self.rules.arrival.latest_ms;
         }
         let base = self.held.original.base_timestamp;
         base.saturating_add(record.timestamp_delta)

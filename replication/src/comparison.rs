@@ -136,18 +136,20 @@ fn validate(
     if has_all || members.len() >= 2 {
         return Some(Outcome::Compared);
     }
+    (reports.has_waited && !shows_loss(longest, reports.logs)).then_some(Outcome::NotCompared)
+}
+
+/// Returns whether the only log of a member has lost records, as it shows itself, or as the `logs` of other replicas show. It never leads alone.
+pub fn shows_loss(longest: &CandidateLog, logs: &[CandidateLog]) -> bool {
     // A longer log of an earlier epoch ends with records that a former leader has not committed.
     let has_more =
         |log: &CandidateLog| log.log_end > longest.log_end && log.last_epoch >= longest.last_epoch;
     let contradicts = |log: &CandidateLog| {
         log.high_watermark >= longest.log_end && log.last_epoch < longest.last_epoch
     };
-    let shows_loss = longest.is_cut
-        || reports
-            .logs
-            .iter()
-            .any(|log| has_more(log) || contradicts(log));
-    (reports.has_waited && !shows_loss).then_some(Outcome::NotCompared)
+    longest.is_cut
+        || longest.lost_unsynced
+        || logs.iter().any(|log| has_more(log) || contradicts(log))
 }
 
 #[cfg(test)]

@@ -8,13 +8,56 @@ use std::{
 
 use storage::units::TimestampMs;
 
+/// The times between which the present lies, even if one clock of a cluster is wrong.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct TimeBounds {
+    /// This time has passed. It decides whether something is due.
+    pub earliest: TimestampMs,
+    /// It is not later than this. Delays and windows begin at this time.
+    pub latest: TimestampMs,
+    /// Whether the clocks agree.
+    pub agreement: Agreement,
+}
+
+/// Whether the clocks of a cluster agree about the time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Agreement {
+    /// Most known clocks agree, or there is only one node.
+    Agreed,
+    /// This node serves clients, although it has never reached another one.
+    Unconfirmed,
+    /// No time has a majority, so that the bounds can be far apart.
+    Disputed,
+}
+
 /// Returns the current time in whole milliseconds, rounded down: a record that is due at `t` may fire when this returns
 /// `t` or more.
 pub trait Clock: Send + Sync + Debug + 'static {
-    /// Returns the current time in UTC.
+    /// Returns the most likely time in UTC.
     fn wall(&self) -> TimestampMs;
 
-    /// Returns how far this clock is behind that of the machine, which ends sleeps of the kernel.
+    /// Returns the bounds of the time. A single clock has no others than its own time.
+    fn bounds(&self) -> TimeBounds {
+        let now = self.wall();
+        TimeBounds {
+            earliest: now,
+            latest: now,
+            agreement: Agreement::Agreed,
+        }
+    }
+
+    /// Returns a time that has passed. Held records are due by it.
+    fn earliest(&self) -> TimestampMs {
+        self.bounds().earliest
+    }
+
+    /// Returns the time by which data expires; `None` while nothing may expire, because no second node confirms the time.
+    fn expiry_time(&self) -> Option<TimestampMs> {
+        let bounds = self.bounds();
+        (bounds.agreement == Agreement::Agreed).then_some(bounds.earliest)
+    }
+
+    /// Returns how far [`Self::earliest`] is behind the clock of the machine, which ends sleeps of the kernel.
     fn behind_machine_ms(&self) -> i64 {
         0
     }

@@ -11,7 +11,7 @@ pub mod store;
 pub mod timer_key;
 pub mod wheel;
 
-pub use clock::{Clock, ManualClock, ShiftedClock, SystemClock};
+pub use clock::{Agreement, Clock, ManualClock, ShiftedClock, SystemClock, TimeBounds};
 pub use store::{
     Checkpoint, HoldPlace, Marks, NextDue, RunPlaces, RunReader, Snapshot, StoreError,
     StoreOptions, TimerEntry, TimerStore,

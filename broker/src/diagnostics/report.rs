@@ -6,12 +6,13 @@ use std::{
 };
 
 use bytes::Bytes;
-use cluster::{LinkReport, PartitionId, ReplicaBehind};
+use cluster::{ClockVerdict, ComparisonNeeded, LinkReport, PartitionId, ReplicaBehind};
 use data_plane::Broker;
 use futures::future::join_all;
 use metadata::{CONSUMER_OFFSETS, Image, REPORT_TIMEOUT};
 use partition::Partition;
 use peers::{CallError, Kind, Payload, json, level::Level};
+use scheduler::Agreement;
 use serde::{Deserialize, Serialize};
 use settings::SettingValues;
 use storage::units::{Offset, TopicId};
@@ -24,6 +25,15 @@ use crate::process::build;
 const ENDS: &[u8] = b"ends";
 /// The request for the sizes of the logs.
 const SIZES: &[u8] = b"sizes";
+
+/// Why a node lets nothing expire.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub enum ClockDoubt {
+    /// The clocks that it knows disagree, and none has a majority.
+    Disputed,
+    /// It has reached no other node since its start.
+    Unconfirmed,
+}
 
 /// The state of a node.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -49,6 +59,10 @@ pub struct NodeReport {
     pub offline_partitions: usize,
     /// Whether the clock is too far from those of the other nodes.
     pub clock_is_off: bool,
+    /// Why the node does not know the time for sure; `None` if the clocks agree.
+    pub clock_doubt: Option<ClockDoubt>,
+    /// The partitions without a leader that wait for a second replica in sync. Only the controller reports them.
+    pub needed_comparisons: Vec<(PartitionId, ComparisonNeeded)>,
     /// The problems of the node.
     pub problems: Vec<Problem>,
     /// The replicas of other nodes that lack records of partitions that this node leads.
@@ -114,6 +128,7 @@ pub fn own(broker: &Broker) -> NodeReport {
     let mut own_settings = file.own_values();
     let zones = broker.config.get().zones.version().to_owned();
     own_settings.insert("time zone data".to_owned(), zones);
+    let verdict = member.map(|member| member.clock().verdict());
     NodeReport {
         key_samples: health::sample_keys(&broker.metadata.image(), &all),
         header_faults: HeaderFaults::of(&broker.metadata.image(), &all),
@@ -130,7 +145,14 @@ pub fn own(broker: &Broker) -> NodeReport {
         online_partitions: all.iter().filter(is_well).count(),
         // The registry also counts partitions with a failed log as offline.
         offline_partitions: broker.registry.offline().len(),
-        clock_is_off: member.is_some_and(|member| member.clock_is_off()),
+        clock_is_off: verdict == Some(ClockVerdict::Wrong),
+        needed_comparisons: member
+            .map(|member| member.needed_comparisons())
+            .unwrap_or_default(),
+        clock_doubt: match broker.clock.bounds().agreement {
+            Agreement::Unconfirmed => Some(ClockDoubt::Unconfirmed),
+            _ => (verdict == Some(ClockVerdict::Disputed)).then_some(ClockDoubt::Disputed),
+        },
         knows_access: true,
         // Partitions get a new setting one after the other.
         deliveries_paused: broker.config.get().deliveries_paused

@@ -5,8 +5,7 @@ use std::{collections::HashSet, sync::Arc, time::Duration};
 use coordinators::group::{DueTimes, TopicDue};
 use data_plane::Broker;
 use metadata::Topic;
-use scheduler::{Clock, SystemClock};
-use storage::units::{DueTime, PartitionKey, TopicId};
+use storage::units::{DueTime, PartitionKey, TimestampMs, TopicId};
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
@@ -31,7 +30,7 @@ pub(crate) async fn run(broker: Arc<Broker>, stopped: CancellationToken) {
 }
 
 async fn check(broker: &Broker) -> anyhow::Result<()> {
-    if broker.config.get().backup.restore_pending {
+    if broker.config.get().backup.restore_pending || broker.clock.expiry_time().is_none() {
         return Ok(());
     }
     let groups = broker.groups.clone();
@@ -42,8 +41,8 @@ async fn check(broker: &Broker) -> anyhow::Result<()> {
 
 /// Returns the latest due times of the topics of which all leaders answer.
 async fn due_times(broker: &Broker, names: HashSet<String>) -> DueTimes {
-    // Commits have the time of this clock, also on a node for tests.
-    let asked = SystemClock.wall();
+    // The times of commits do not follow the steps of a test.
+    let asked = TimestampMs(broker.clock.wall().0 - broker.clock.moved_ms());
     let image = broker.metadata.image();
     let topics = names.iter().filter_map(|name| image.topics.get(name));
     let keys = topics.flat_map(|topic| partitions(topic));

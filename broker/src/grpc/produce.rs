@@ -65,7 +65,8 @@ pub(super) fn effect(answer: &PartitionProduceResponse) -> Option<Effect> {
 fn batch(broker: &Broker, record: &Record) -> Bytes {
     let mut body = Vec::new();
     record.encode(&mut body);
-    build_batch(BatchHeader::plain(1, broker.now().0), &body)
+    // Retention would delete a record whose timestamp is too early.
+    build_batch(BatchHeader::plain(1, broker.clock.bounds().latest.0), &body)
 }
 
 /// Returns the times at which the record of a batch is delivered.

@@ -132,7 +132,7 @@ impl Service {
             online: state.leader.is_some(),
             offline_reason: match state.leader {
                 Some(_) => String::new(),
-                None => why_no_leader(state, &image.nodes()),
+                None => why_no_leader(state, &image.nodes(), None),
             },
             topic: topic.name.clone(),
             partition: index,

@@ -147,14 +147,14 @@ pub(super) fn report_start(
     Ok(StartReport(tokio::spawn(join(http, grpc).map(drop))))
 }
 
-/// Returns the clock by which held records are delivered.
-pub(super) fn delivery_clock(
+/// Returns the clock of the cluster, or the own one of a node that runs alone.
+pub(super) fn node_clock(
     member: Option<&Arc<ClusterMember>>,
-    own: &Arc<dyn Clock>,
+    own: Arc<dyn Clock>,
 ) -> Arc<dyn Clock> {
     match member {
         Some(member) => Arc::clone(member.clock()) as Arc<dyn Clock>,
-        None => Arc::clone(own),
+        None => own,
     }
 }
 

@@ -101,10 +101,8 @@ impl Node {
     ) -> anyhow::Result<Self> {
         let config = live.get();
         // A mistake in one of these files changes nothing.
-        let (listeners, bootstrap) = (
-            OpenListeners::open(&config)?,
-            Bootstrap::read(&config.access)?,
-        );
+        let listeners = OpenListeners::open(&config)?;
+        let bootstrap = Bootstrap::read(&config.access)?;
         // The folder is locked first: a second node with the same folder must not take the ports.
         let data_dir = open_folder(&config, for_tests.is_some())?;
         let log_dir = std::path::absolute(&config.data_dir)?;
@@ -116,6 +114,9 @@ impl Node {
         let (ports, opened, member) =
             serve::open_with_ports(&live, &listeners, (&data_dir, &clock), waits_for, &stopped)
                 .await?;
+        let clock = membership::node_clock(member.as_ref(), clock);
+        // The clients of groups and transactions must outlast a step of a test's clock.
+        let unmoved_clock = membership::node_clock(member.as_ref(), Arc::new(SystemClock));
         let at = ports.addresses()?;
         let Opened {
             metrics,
@@ -130,9 +131,8 @@ impl Node {
         let forward_jobs = ForwardJobs::new(&metadata, &registry, &live, &clock);
         forward_jobs.recover().await;
         let mut tasks = Tasks::default();
-        let delivery_clock = membership::delivery_clock(member.as_ref(), &clock);
-        start_delivery(&mut tasks, &fire, &delivery_clock, &stopped)?;
-        let groups = groups(&metadata, &registry, &live, &metrics);
+        start_delivery(&mut tasks, &fire, &clock, &stopped)?;
+        let groups = groups(&metadata, &registry, &live, &metrics, &unmoved_clock);
         tasks.spawn("managing groups", groups.clone().run(stopped.clone()));
         let context = transaction::TransactionContext {
             metadata: metadata.clone(),
@@ -142,9 +142,10 @@ impl Node {
             producer_ids: Arc::default(),
             config: live.clone(),
         };
-        let (transactions, replay_jobs) = start_jobs(&context, &clock, &mut tasks, &stopped);
+        let (transactions, replay_jobs) =
+            start_jobs(&context, (&clock, unmoved_clock), &mut tasks, &stopped);
         let auth = Arc::new(Auth::new(&config, listeners, metrics.security()));
-        let host = shares::ShareHost::new(&clock, member.clone(), &auth, &metadata);
+        let host = shares::ShareHost::new(&clock, &auth, &metadata);
         let shares = host.start(&context, &metrics, &mut tasks, &stopped);
         let broker = Arc::new(Broker {
             node_id: config.node_id,
@@ -259,7 +260,7 @@ fn open_folder(config: &Config, is_for_tests: bool) -> anyhow::Result<Arc<DataDi
     Ok(Arc::new(data_dir))
 }
 
-/// Returns the clock of the records. Groups and transactions always have the machine's, so that their clients outlast a step of a test.
+/// Returns the clock of a node that runs alone.
 fn clock(for_tests: Option<&ForTests>) -> Arc<dyn Clock> {
     match for_tests {
         Some(for_tests) => Arc::<scheduler::ShiftedClock>::clone(&for_tests.clock),
@@ -270,11 +271,11 @@ fn clock(for_tests: Option<&ForTests>) -> Arc<dyn Clock> {
 /// Starts to manage transactions and replay jobs.
 fn start_jobs(
     context: &transaction::TransactionContext,
-    clock: &Arc<dyn Clock>,
+    (clock, unmoved_clock): (&Arc<dyn Clock>, Arc<dyn Clock>),
     tasks: &mut Tasks,
     stopped: &CancellationToken,
 ) -> (Transactions, ReplayJobs) {
-    let transactions = transactions(context.clone());
+    let transactions = transactions(context.clone(), unmoved_clock);
     let run_transactions = transactions.clone().run(stopped.clone());
     tasks.spawn("managing transactions", run_transactions);
     let replay_jobs = replay_jobs(context, clock, stopped);
@@ -289,23 +290,24 @@ fn groups(
     registry: &Arc<Registry>,
     live: &LiveConfig,
     metrics: &Metrics,
+    clock: &Arc<dyn Clock>,
 ) -> Groups {
     let options = CoordinatorOptions {
         topic: CONSUMER_OFFSETS,
         metadata: metadata.clone(),
         registry: Arc::clone(registry),
-        clock: Arc::new(SystemClock),
+        clock: Arc::clone(clock),
     };
     Groups::new(options, live.clone(), metrics.groups().clone())
 }
 
 /// Creates the coordinator of transactions. It loads them later.
-fn transactions(context: transaction::TransactionContext) -> Transactions {
+fn transactions(context: transaction::TransactionContext, clock: Arc<dyn Clock>) -> Transactions {
     let options = CoordinatorOptions {
         topic: TRANSACTION_STATE,
         metadata: context.metadata.clone(),
         registry: Arc::clone(&context.registry),
-        clock: Arc::new(SystemClock),
+        clock,
     };
     Transactions::new(options, context)
 }
@@ -364,9 +366,9 @@ fn maintain(
     tasks.spawn("syncing logs", sync_busy_logs(registry(), stopped()));
     if registry().is_member() {
         tasks.spawn("preparing to lead", prepare::run(registry(), stopped()));
-        let suspects = scrub::run_for_suspects(registry(), stopped());
-        tasks.spawn("searching suspect segments for damage", suspects);
     }
+    let suspects = scrub::run_for_suspects(registry(), stopped());
+    tasks.spawn("searching suspect segments for damage", suspects);
     let compact = compaction::run(registry(), live.clone(), Arc::clone(&metrics), stopped());
     tasks.spawn("compacting logs", compact);
     let scrub = scrub::run(registry(), live.clone(), metrics, stopped());

@@ -4,6 +4,7 @@ use std::{net::SocketAddr, sync::Arc};
 
 use anyhow::Context;
 use cluster::{ClientAddress, ClusterMember, replicas::ReplicaManager, single_node};
+use data_plane::capacity;
 use metadata::{Command, Image, Metadata, MetadataOptions, PartitionState};
 use partition::{
     Registry, RegistryOptions, firing::fire_loop::FireHandle, held::key_index::KeyIndex,
@@ -15,7 +16,7 @@ use settings::LiveConfig;
 use storage::{
     data_dir::DataDir,
     disk::{
-        RealDisk,
+        FileCache, RealDisk,
         filesystem_sync::{FileSystem, FilesystemSync},
     },
     journal::{self, Journal},
@@ -86,6 +87,7 @@ pub(super) async fn open(
         node_id: config.node_id,
         is_member: member.is_some(),
         disk: Arc::new(RealDisk),
+        timer_disk: Arc::new(FileCache::new(Arc::new(RealDisk), capacity::timer_files())),
         syncer: syncer.clone(),
         clock: Arc::clone(clock),
         config: live.clone(),

@@ -2,12 +2,8 @@
 
 use std::sync::Arc;
 
-use cluster::ClusterMember;
 use coordinators::{CoordinatorOptions, transaction::TransactionContext};
-use data_plane::{
-    auth::{Auth, Caller},
-    broker::{time_for_new_records, time_for_new_waits},
-};
+use data_plane::auth::{Auth, Caller};
 use delivery::{DeliveryContext, Host, SharePartitions, StateStore};
 use metadata::{Metadata, SHARE_GROUP_STATE};
 use parking_lot::Mutex;
@@ -16,31 +12,23 @@ use security::{
     Session,
     acl::{Operation, Resource},
 };
-use storage::units::TimestampMs;
 use telemetry::Metrics;
 use tokio_util::sync::CancellationToken;
 
-use super::{membership::delivery_clock, tasks::Tasks};
+use super::tasks::Tasks;
 
 /// The clocks and the ACLs of this node.
 #[derive(Debug)]
 pub(super) struct ShareHost {
     clock: Arc<dyn Clock>,
-    member: Option<Arc<ClusterMember>>,
     auth: Arc<Auth>,
     metadata: Metadata,
 }
 
 impl ShareHost {
-    pub(super) fn new(
-        clock: &Arc<dyn Clock>,
-        member: Option<Arc<ClusterMember>>,
-        auth: &Arc<Auth>,
-        metadata: &Metadata,
-    ) -> Self {
+    pub(super) fn new(clock: &Arc<dyn Clock>, auth: &Arc<Auth>, metadata: &Metadata) -> Self {
         Self {
             clock: Arc::clone(clock),
-            member,
             auth: Arc::clone(auth),
             metadata: metadata.clone(),
         }
@@ -84,16 +72,8 @@ impl ShareHost {
 }
 
 impl Host for ShareHost {
-    fn now(&self) -> TimestampMs {
-        time_for_new_records(self.member.as_deref(), &*self.clock)
-    }
-
-    fn wait_start(&self) -> TimestampMs {
-        time_for_new_waits(self.member.as_deref(), &*self.clock)
-    }
-
-    fn delivery_time(&self) -> TimestampMs {
-        delivery_clock(self.member.as_ref(), &self.clock).wall()
+    fn clock(&self) -> &dyn Clock {
+        &*self.clock
     }
 
     fn allows(&self, user: &Session, operation: Operation, topic: &str) -> bool {

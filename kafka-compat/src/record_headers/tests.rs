@@ -34,6 +34,7 @@ fn due(headers: &[(&'static str, &'static [u8])]) -> Result<Option<i64>, String>
         Ok(due) => Ok(due.map(|d| d.0)),
         Err(HeaderRefused::Malformed(why)) => Err(format!("malformed: {why}")),
         Err(HeaderRefused::TooFar(why)) => Err(format!("too far: {why}")),
+        Err(other) => Err(other.to_string()),
     }
 }
 
@@ -47,8 +48,8 @@ fn cancelled_id(parsed: &ChronosHeaders<'_>) -> Result<Option<ScheduleId>, Heade
 #[test]
 fn a_delay_begins_by_the_clock_that_does_not_lag() {
     let arrival = Arrival {
-        now_ms: NOW - 500,
-        delay_start_ms: NOW,
+        earliest_ms: NOW - 500,
+        ..Arrival::at(NOW)
     };
     for (delay, expected) in [(0, NOW - 500), (1, NOW + 1), (MAX, NOW + MAX)] {
         let delay = delay.to_string();

@@ -1,11 +1,14 @@
 //! Says why a produced batch is refused, with the error codes of Kafka.
 
+use crate::record_headers::CLOCKS_DISAGREE;
+
 pub(crate) const CORRUPT_MESSAGE: i16 = 2;
 pub(crate) const MESSAGE_TOO_LARGE: i16 = 10;
 pub(crate) const INVALID_TIMESTAMP: i16 = 32;
 pub(crate) const UNSUPPORTED_COMPRESSION_TYPE: i16 = 76;
 pub(crate) const INVALID_RECORD: i16 = 87;
 pub(super) const RECORD_LIST_TOO_LARGE: i16 = 18;
+const NOT_ENOUGH_REPLICAS: i16 = 19;
 
 /// The reason why a batch is refused, as in a Produce response.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -29,6 +32,16 @@ impl Refusal {
             record_errors: Vec::new(),
             by_log: false,
         }
+    }
+
+    /// Returns the refusal of a batch that needs the time of its arrival. Clients retry after this code, and the return of a node ends its cause.
+    pub(crate) fn clocks_disagree() -> Self {
+        Self::whole(NOT_ENOUGH_REPLICAS, CLOCKS_DISAGREE)
+    }
+
+    /// Returns whether the same batch may be accepted later.
+    pub fn is_retriable(&self) -> bool {
+        self.code == NOT_ENOUGH_REPLICAS
     }
 
     pub(crate) fn of_record(code: i16, index: i32, message: String) -> Self {

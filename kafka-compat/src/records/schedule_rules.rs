@@ -14,6 +14,8 @@ pub struct ScheduleRules {
     pub partition_count: usize,
     /// The records that must be in the partition which Java's partitioner chooses.
     pub checked: CheckedKeys,
+    /// A record of a pull job was not sent to its inbox before this time; `None` if the partition waits for no inbox.
+    pub pulled_since_ms: Option<i64>,
 }
 
 /// The records whose partition is checked.
@@ -41,6 +43,7 @@ impl ScheduleRules {
             partition: 0,
             partition_count: 1,
             checked: CheckedKeys::None,
+            pulled_since_ms: None,
         }
     }
 

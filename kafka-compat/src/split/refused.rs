@@ -33,6 +33,7 @@ impl Refused {
             Self::Record(error) => (INVALID_RECORD, error.to_string()),
             Self::Header(HeaderRefused::Malformed(why)) => (INVALID_RECORD, why),
             Self::Header(HeaderRefused::TooFar(why)) => (INVALID_TIMESTAMP, why),
+            Self::Header(HeaderRefused::ClocksDisagree) => return Refusal::clocks_disagree(),
             Self::Size(why) => (MESSAGE_TOO_LARGE, why),
         };
         Refusal::of_record(code, index, why)

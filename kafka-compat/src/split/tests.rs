@@ -113,6 +113,68 @@ fn a_batch_may_have_very_many_schedule_keys() {
 }
 
 #[test]
+fn only_times_that_count_from_the_arrival_wait_for_clocks_that_agree() {
+    let mut rules = rules();
+    rules.headers.sets_aside = true;
+    (rules.arrival.earliest_ms, rules.arrival.is_disputed) = (NOW_MS - 7_200_000, true);
+    rules.timestamp_after_max_ms = 3_600_000;
+    let at = (NOW_MS - 1_000).to_string();
+    let check = |headers: &[(&str, &str)], rules: &RecordRules| {
+        let headers = headers
+            .iter()
+            .map(|(name, value)| (*name, Some((*value).to_owned())));
+        let checked = check_produce(Some(batch(&[headers.collect()])), rules);
+        checked
+            .map(|checked| checked.held.is_some())
+            .map_err(|refusal| refusal.is_retriable())
+    };
+    assert_eq!(check(&[], &rules), Ok(false));
+    assert_eq!(
+        check(&[(DELIVER_AT, &at)], &rules),
+        Ok(true),
+        "it may not be due"
+    );
+    assert_eq!(check(&[(DELIVER_AFTER, "1h")], &rules), Err(true));
+    assert_eq!(check(&[(DELIVER_SPREAD, "1h")], &rules), Err(true));
+    assert_eq!(
+        check(&[(REPEAT, "@daily"), (SCHEDULE_KEY, "k")], &rules),
+        Err(true)
+    );
+    rules.log_append_time = true;
+    assert_eq!(check(&[], &rules), Err(true));
+}
+
+#[test]
+fn a_pulled_schedule_begins_when_it_was_sent_to_its_inbox() {
+    // The records have the timestamp `NOW_MS`, and arrive later.
+    let first_due = |pulled_since_ms, is_pulled: bool, arrives_in: i64| {
+        let mut rules = rules();
+        rules.arrival = Arrival::at(NOW_MS + arrives_in);
+        rules.schedules.as_mut().unwrap().pulled_since_ms = pulled_since_ms;
+        let mut headers = vec![
+            (REPEAT, Some("@every 10s".into())),
+            (SCHEDULE_KEY, Some("k".into())),
+        ];
+        headers.extend(is_pulled.then_some((common::headers::PULLED_FROM, None)));
+        let held = check_produce(Some(batch(&[headers])), &rules).unwrap().held;
+        held.unwrap().upserts[0].first.due - NOW_MS
+    };
+    assert_eq!(first_due(Some(0), true, 95_000), 10_000);
+    assert_eq!(
+        first_due(Some(NOW_MS + 45_000), true, 95_000),
+        50_000,
+        "an old timestamp"
+    );
+    assert_eq!(
+        first_due(Some(0), true, -15_000),
+        -10_000,
+        "a timestamp in the future"
+    );
+    assert_eq!(first_due(Some(0), false, 95_000), 100_000);
+    assert_eq!(first_due(None, true, 95_000), 100_000);
+}
+
+#[test]
 fn misspelled_headers_are_refused() {
     for name in [
         "Chronos-Deliver-After",

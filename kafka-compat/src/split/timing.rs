@@ -1,5 +1,6 @@
 //! Decides when a produced record is due: at its time, later within its spread, or at the first occurrence of its schedule.
 
+use common::headers::PULLED_FROM;
 use recurrence::{AHEAD_MS, Held, Schedule, offset_within};
 use storage::{batch::BatchHeader, record::RecordRef, units::DueTime};
 
@@ -20,8 +21,16 @@ pub(super) enum Timing {
     Once(DueTime),
     /// The record cannot meet its deadline. It is held until this time, so that the fire loop drops and counts it.
     Late(DueTime),
-    /// The record is a schedule, which has this first occurrence.
-    Recurring(Schedule, Held),
+    /// The record is a schedule.
+    Recurring(Recurring),
+}
+
+/// A schedule, and when it begins.
+pub(super) struct Recurring {
+    pub(super) schedule: Schedule,
+    pub(super) first: Held,
+    /// See [`Upsert::sent_ms`](super::Upsert::sent_ms).
+    pub(super) sent_ms: Option<i64>,
 }
 
 /// Returns when a record of a batch is due.
@@ -31,7 +40,7 @@ pub(super) fn of(
     batch: &BatchHeader,
     rules: &RecordRules,
 ) -> Result<Timing, HeaderRefused> {
-    let now = rules.arrival.now_ms;
+    let now = rules.arrival.earliest_ms;
     let due = parsed.due_time(&rules.aliases, rules.arrival, rules.max_delay_ms)?;
     let once = |at: i64| match DueTime(at) {
         at if at.0 > now => Timing::Once(at),
@@ -51,8 +60,12 @@ pub(super) fn of(
             "headers {REPEAT}, {DELIVER_SPREAD} and {DELIVER_BY} need cluster level 2; upgrade all nodes, and run chronosctl cluster finish-upgrade"
         )));
     }
+    // First occurrences, and spreads without a time, count from the arrival.
+    if parsed.repeats() || due.is_none() {
+        rules.arrival.check_agreed()?;
+    }
     if parsed.repeats() {
-        return recurring(record, parsed, due, rules);
+        return recurring((record, batch), parsed, due, rules);
     }
     let (earliest, spread_ms) = (due.map_or(now, |due| due.0), spread_ms.unwrap_or(0));
     let latest = earliest.saturating_add(spread_ms);
@@ -83,7 +96,7 @@ pub(super) fn of(
 }
 
 fn recurring(
-    record: &RecordRef<'_>,
+    (record, batch): (&RecordRef<'_>, &BatchHeader),
     parsed: &ChronosHeaders<'_>,
     earliest: Option<DueTime>,
     rules: &RecordRules,
@@ -103,8 +116,26 @@ fn recurring(
             ),
         }));
     }
-    let after = rules.arrival.now_ms + AHEAD_MS;
+    let is_pulled =
+        || (record.headers().flatten()).any(|header| header.name == PULLED_FROM.as_bytes());
+    // Producers choose timestamps, so only one within the possible span counts.
+    let sent_ms = of_topic
+        .pulled_since_ms
+        .filter(|_| is_pulled())
+        .map(|since_ms| {
+            let timestamp = batch.base_timestamp.saturating_add(record.timestamp_delta);
+            match timestamp {
+                ..0 => rules.arrival.earliest_ms,
+                _ => timestamp.max(since_ms).min(rules.arrival.earliest_ms),
+            }
+        });
+    let now = sent_ms.unwrap_or(rules.arrival.earliest_ms);
+    let after = now + AHEAD_MS;
     let after = earliest.map_or(after, |at| after.max(at.0 - 1));
-    let first = first_occurrence(&schedule, after, rules.arrival.now_ms)?;
-    Ok(Timing::Recurring(schedule, first))
+    let first = first_occurrence(&schedule, after, now)?;
+    Ok(Timing::Recurring(Recurring {
+        schedule,
+        first,
+        sent_ms,
+    }))
 }

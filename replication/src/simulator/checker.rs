@@ -7,7 +7,13 @@ use super::log::{Frame, Log, ReadUpTo, Unit};
 use super::message::{Answer, Attempt, Image, Request, Ticket};
 use super::simulated_log::SimulatedLog;
 
+use crate::clocks::{Estimate, Verdict};
 use crate::{LeaderEpoch, Millis, NodeId, Offset};
+
+/// How much too early a record may be visible: the right clocks differ by less than this.
+const EARLY_MS_MAX: Millis = 200;
+/// How far delayed messages and paused nodes can make a measurement lag.
+const LAG_MS_MAX: Millis = 60_000;
 
 /// An invariant that does not hold.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -53,14 +59,24 @@ pub(super) struct Checker {
     has_lost: bool,
     /// A commit of a leader: its end, how many replicas must have it, and the version of the leader's metadata.
     pub(super) newly_committed: Option<(Offset, usize, u64)>,
-    /// How much too early a record may be visible; `None` if the clocks allow no promise.
-    pub(super) early_ms_max: Option<Millis>,
     pub(super) violation: Option<Violation>,
     /// How many comparisons were made.
     pub(super) checks: u64,
 }
 
 impl Checker {
+    /// Checks what a node believes at the time `now`: the error of one clock must not move the bounds, unless the node knows that they are disputed.
+    pub(super) fn estimated(&mut self, node: NodeId, estimate: Estimate, now: Millis) {
+        let detail = || format!("node {node} estimates {estimate:?} at {now}");
+        let is_near = |time: Millis| (time - now).abs() <= LAG_MS_MAX;
+        let holds = if estimate.verdict == Verdict::Disputed {
+            estimate.latest >= now - LAG_MS_MAX
+        } else {
+            is_near(estimate.earliest) && is_near(estimate.latest)
+        };
+        self.check("one wrong clock moves no time", holds, detail);
+    }
+
     pub(super) fn fail(&mut self, invariant: &'static str, detail: impl FnOnce() -> String) {
         if self.violation.is_none() {
             let detail = detail();
@@ -249,11 +265,10 @@ impl Checker {
             Frame::Fire { schedule } => {
                 let due = self.settle(*schedule, offset);
                 let early = due.map_or(0, |due| due - now);
-                let allowed = self.early_ms_max.unwrap_or(Millis::MAX);
                 let detail = || format!("{schedule} is visible {early} ms early");
                 self.check(
                     "a held record is not delivered early",
-                    early <= allowed,
+                    early <= EARLY_MS_MAX,
                     detail,
                 );
             }

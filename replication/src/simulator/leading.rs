@@ -226,7 +226,7 @@ impl<L: SimulatedLog> Node<L> {
         let (Some(process), Some(log)) = (&mut self.process, &mut self.disk.log) else {
             return;
         };
-        let firing_time = process.firing_time(self.id, now);
+        let firing_time = process.firing_time(now);
         let Part::Leader(leading) = &mut process.part else {
             return;
         };
@@ -298,7 +298,7 @@ impl<L: SimulatedLog> Node<L> {
         let (Some(process), Some(log)) = (&mut self.process, &mut self.disk.log) else {
             return;
         };
-        let Some(firing_time) = process.firing_time(self.id, now) else {
+        let Some(firing_time) = process.firing_time(now) else {
             return;
         };
         let (Part::Leader(leading), Some(image)) = (&mut process.part, &process.image) else {
@@ -410,9 +410,7 @@ fn respond(
 
 impl Process {
     /// Returns the time by which this node fires, if it knows enough clocks.
-    pub(super) fn firing_time(&self, id: NodeId, now: crate::clocks::Now) -> Option<Millis> {
-        let image = self.image.as_ref()?;
-        let median = self.clocks.median(image.live_peers(id), now)?;
-        Some(self.clocks.firing_time(median, now))
+    pub(super) fn firing_time(&self, now: crate::clocks::Now) -> Option<Millis> {
+        Some(self.clocks.estimate(now)?.earliest)
     }
 }

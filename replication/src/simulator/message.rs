@@ -26,17 +26,6 @@ pub(super) struct Image {
     pub partition: ConfiguredPartition,
 }
 
-impl Image {
-    /// Returns the live nodes other than `node`.
-    pub(super) fn live_peers(&self, node: NodeId) -> impl Iterator<Item = NodeId> {
-        let live = self
-            .nodes
-            .iter()
-            .filter(move |(id, n)| !n.fenced && **id != node);
-        live.map(|(id, _)| *id)
-    }
-}
-
 /// What a client asks for.
 #[derive(Clone, Debug)]
 pub(super) enum Request {

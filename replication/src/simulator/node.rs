@@ -10,7 +10,7 @@ use super::log::Role;
 use super::message::{CLIENTS, CONTROLLER, Heartbeat, Image, KnownLoss, Message, Ticket};
 use super::simulated_log::SimulatedLog;
 use super::waits::{Committed, Waits};
-use crate::clocks::{Clocks, Now};
+use crate::clocks::{Clocks, Now, Verdict};
 use crate::election::CandidateLog;
 use crate::in_sync::InSyncReplicas;
 use crate::registration::Registration;
@@ -161,7 +161,7 @@ impl<L: SimulatedLog> Node<L> {
         };
         match message {
             Message::Metadata(image) => self.apply_image(env, &image),
-            Message::Clock(wall) => process.clocks.on_heartbeat(from, wall, now),
+            Message::Clock(wall) => process.clocks.measure(from, wall, now),
             Message::RestoredCopy(start) if start == process.start => self.start_empty(env),
             Message::IsrRefused(proposal, refusal) => {
                 if let (Part::Leader(leading), Some(image)) = (&mut process.part, &process.image) {
@@ -346,7 +346,10 @@ impl<L: SimulatedLog> Node<L> {
             (false, true) => Condition::Replaced,
             (false, false) => Condition::Unknown,
         };
-        let median = process.clocks.median(image.live_peers(self.id), now);
+        let estimate = process.clocks.estimate(now);
+        if let Some(estimate) = estimate {
+            env.checker.estimated(self.id, estimate, env.now);
+        }
         let heartbeat = Heartbeat {
             node: self.id,
             broker_epoch,
@@ -355,7 +358,7 @@ impl<L: SimulatedLog> Node<L> {
             leader_epoch: image.partition.leader_epoch,
             repair: repair::next_report(&image.partition, self.id, condition),
             log_failed: self.log_failed,
-            clock_is_off: median.is_some_and(|median| process.clocks.is_off(median, now)),
+            clock_is_off: estimate.is_some_and(|estimate| estimate.verdict == Verdict::Wrong),
         };
         env.send(self.id, CONTROLLER, Message::Heartbeat(heartbeat));
         for node in image.nodes.keys().filter(|n| **n != self.id) {

@@ -118,6 +118,8 @@ impl Plan {
             };
         }
         let ahead = random.range(2_000, 10_000) * random.pick(&[1, -1]).unwrap_or(1);
+        // A third of the errors have seconds, a third hours, and a third weeks.
+        let ahead = ahead * 500_i64.pow((ahead.unsigned_abs() % 3) as u32);
         let has_wrong_clock = min_isr > 1 && random.chance(300);
         let wrong_clock = has_wrong_clock.then(|| (random.range(1, nodes.into()) as NodeId, ahead));
         let mut plan = Self {

@@ -137,8 +137,6 @@ impl<L: SimulatedLog> World<L> {
             last_requests: LAST_REQUESTS,
             plan: plan.clone(),
         };
-        world.env.checker.early_ms_max =
-            (plan.min_isr > 1 || plan.wrong_clock.is_none()).then_some(200);
         for id in 1..=plan.nodes {
             world.add_machine(id);
             world.schedule(0, Event::Start(id, 0));

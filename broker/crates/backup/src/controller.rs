@@ -219,9 +219,11 @@ impl Controller {
             .open
             .get(1)
             .is_some_and(|next| now.0 - next.name.began.0 > FULL_COPY_MS_MAX);
-        let kept = self
-            .delete_old(&bucket, own, now, config.backup.retention_ms)
-            .await?;
+        let retention_ms = match node.registry.expiry_time() {
+            Some(_) => config.backup.retention_ms,
+            None => i64::MAX,
+        };
+        let kept = self.delete_old(&bucket, own, now, retention_ms).await?;
         self.status.generations = kept.iter().map(ToString::to_string).collect();
         Ok(is_behind)
     }

@@ -1,10 +1,10 @@
-//! The clock by which held records are delivered in a cluster. One node with a wrong clock delivers nothing early.
+//! The clock of a node in a cluster. All parts of the node use it, so that one wrong clock changes nothing (ADR 39).
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 use parking_lot::Mutex;
-use replication::clocks::{Clocks, Now};
-use scheduler::{Clock, SystemClock};
+use replication::clocks::{Clocks, Now, Verdict};
+use scheduler::{Agreement, Clock, SystemClock, TimeBounds};
 use storage::units::TimestampMs;
 use tokio::time::Instant;
 use tracing::{info, warn};
@@ -19,11 +19,48 @@ pub struct ClusterClock {
 #[derive(Debug)]
 struct State {
     clocks: Clocks,
-    /// The other nodes that are alive.
-    peers: Vec<i32>,
-    /// The last time that was returned. It stands still while too few clocks are known.
-    last: i64,
-    is_off: bool,
+    /// The other nodes of the cluster, also the lost ones.
+    others: BTreeSet<i32>,
+    /// Whether this node can serve clients while all others are lost: it is the only voter.
+    may_serve_alone: bool,
+    /// The last verdict that was logged.
+    verdict: Verdict,
+}
+
+impl State {
+    /// Returns the most likely time, and its bounds.
+    fn time(&self, now: Now) -> (TimestampMs, TimeBounds) {
+        let own = TimestampMs(now.wall);
+        let Some(estimate) = self.clocks.estimate(now) else {
+            return (own, self.bounds_of_own_clock(own));
+        };
+        let bounds = TimeBounds {
+            earliest: TimestampMs(estimate.earliest),
+            latest: TimestampMs(estimate.latest),
+            agreement: match estimate.verdict {
+                Verdict::Right | Verdict::Wrong => Agreement::Agreed,
+                Verdict::Disputed => Agreement::Disputed,
+            },
+        };
+        (TimestampMs(estimate.best), bounds)
+    }
+
+    /// Returns the bounds while no other clock is known.
+    fn bounds_of_own_clock(&self, own: TimestampMs) -> TimeBounds {
+        let (earliest, agreement) = if self.others.is_empty() {
+            (own, Agreement::Agreed)
+        } else if self.may_serve_alone {
+            (own, Agreement::Unconfirmed)
+        } else {
+            // Another voter must answer before this node serves clients, so this state is short.
+            (TimestampMs(0), Agreement::Disputed)
+        };
+        TimeBounds {
+            earliest,
+            latest: own,
+            agreement,
+        }
+    }
 }
 
 impl ClusterClock {
@@ -33,9 +70,9 @@ impl ClusterClock {
             started: Instant::now(),
             state: Mutex::new(State {
                 clocks: Clocks::new(skew_ms_max),
-                peers: Vec::new(),
-                last: 0,
-                is_off: false,
+                others: BTreeSet::new(),
+                may_serve_alone: true,
+                verdict: Verdict::Right,
             }),
         }
     }
@@ -47,81 +84,62 @@ impl ClusterClock {
         }
     }
 
-    /// Takes over which other nodes are alive.
-    pub(super) fn set_peers(&self, peers: Vec<i32>) {
-        self.state.lock().peers = peers;
+    /// Takes over which other nodes the cluster has, and whether this node is its only voter.
+    pub(super) fn set_members(&self, others: BTreeSet<i32>, is_only_voter: bool) {
+        let mut state = self.state.lock();
+        state.clocks.retain(|node| others.contains(&node));
+        (state.others, state.may_serve_alone) = (others, is_only_voter);
     }
 
-    /// Notes the time that another node's clock showed when it sent a heartbeat.
-    pub(super) fn on_heartbeat(&self, node: i32, wall_ms: i64) {
-        let now = self.now();
-        self.state.lock().clocks.on_heartbeat(node, wall_ms, now);
-    }
-
-    /// Returns whether this node's clock is too far from those of the others, and logs when that changes.
-    pub(super) fn is_off(&self) -> bool {
+    /// Notes the time that another node's clock showed when it sent a heartbeat, or answered one.
+    pub(super) fn measure(&self, node: i32, wall_ms: i64) {
         let now = self.now();
         let mut state = self.state.lock();
-        let Some(median) = state.clocks.median(state.peers.iter().copied(), now) else {
-            return state.is_off;
+        if state.others.contains(&node) {
+            state.clocks.measure(node, wall_ms, now);
+        }
+    }
+
+    /// Returns how this node's clock compares with those of the others, and logs when that changes.
+    pub fn verdict(&self) -> Verdict {
+        let now = self.now();
+        let mut state = self.state.lock();
+        let Some(estimate) = state.clocks.estimate(now) else {
+            return Verdict::Right;
         };
-        let is_off = state.clocks.is_off(median, now);
-        if is_off != state.is_off {
-            state.is_off = is_off;
-            let ahead_ms = now.wall - median;
-            if is_off {
-                warn!(
-                    ahead_ms,
+        if std::mem::replace(&mut state.verdict, estimate.verdict) != estimate.verdict {
+            match estimate.verdict {
+                Verdict::Right => {
+                    info!("the clock of this node agrees with those of the others again");
+                }
+                Verdict::Wrong => warn!(
+                    ahead_ms = now.wall - estimate.best,
                     "the clock of this node differs from those of the others; they lead its partitions, if they can"
-                );
-            } else {
-                info!(
-                    ahead_ms,
-                    "the clock of this node agrees with those of the others again"
-                );
+                ),
+                Verdict::Disputed => warn!(
+                    apart_ms = estimate.latest - estimate.earliest,
+                    "the known clocks disagree, and none has a majority; relative delays and append times are refused, and nothing expires"
+                ),
             }
         }
-        is_off
-    }
-
-    /// Returns the time by which held records are delivered, and that of this node's clock.
-    fn read(&self) -> (i64, i64) {
-        let now = self.now();
-        let mut state = self.state.lock();
-        if let Some(median) = state.clocks.median(state.peers.iter().copied(), now) {
-            state.last = state.clocks.firing_time(median, now);
-        }
-        (state.last, now.wall)
-    }
-
-    /// Returns the time for new records: that by which they are delivered, or that of this node while too few clocks are known.
-    pub fn for_new_records(&self) -> TimestampMs {
-        self.own_unless(|clocks, median, now| Some(clocks.firing_time(median, now)))
-    }
-
-    /// Returns the time at which a wait begins: that of this node, unless it is far off. A slow link makes the median lag, and its recovery would shorten the wait.
-    pub fn for_new_waits(&self) -> TimestampMs {
-        self.own_unless(|clocks, median, now| clocks.is_off(median, now).then_some(median))
-    }
-
-    /// Returns the time of this node, unless the median is known and `instead` derives a time from it.
-    fn own_unless(&self, instead: impl FnOnce(&Clocks, i64, Now) -> Option<i64>) -> TimestampMs {
-        let now = self.now();
-        let state = self.state.lock();
-        let median = state.clocks.median(state.peers.iter().copied(), now);
-        let instead = median.and_then(|median| instead(&state.clocks, median, now));
-        TimestampMs(instead.unwrap_or(now.wall))
+        estimate.verdict
     }
 }
 
 impl Clock for ClusterClock {
     fn wall(&self) -> TimestampMs {
-        TimestampMs(self.read().0)
+        let now = self.now();
+        self.state.lock().time(now).0
+    }
+
+    fn bounds(&self) -> TimeBounds {
+        let now = self.now();
+        self.state.lock().time(now).1
     }
 
     fn behind_machine_ms(&self) -> i64 {
-        let (time, machine) = self.read();
-        machine - time
+        let now = self.now();
+        now.wall - self.state.lock().time(now).1.earliest.0
     }
 }
 
@@ -130,33 +148,32 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn the_clock_stands_still_until_a_majority_of_clocks_is_known() {
-        let clock = ClusterClock::new(Duration::from_secs(1));
-        let alone = clock.wall();
-        assert!(alone.0 > 0);
-        clock.set_peers(vec![2, 3]);
-        assert!(clock.wall() >= alone);
-        let still = clock.wall();
-        assert_eq!(clock.wall(), still);
-        clock.on_heartbeat(2, SystemClock.wall().0 - 60_000);
-        assert!(clock.wall().0 <= SystemClock.wall().0 - 60_000);
-        assert!(clock.is_off());
-        clock.on_heartbeat(3, SystemClock.wall().0);
-        assert!(clock.wall() >= still);
-        assert!(!clock.is_off());
-        assert!(clock.behind_machine_ms() < 1_000);
-    }
+    async fn nothing_expires_by_a_time_that_only_one_node_believes() {
+        let (clock, before) = (
+            ClusterClock::new(Duration::from_secs(30)),
+            SystemClock.wall(),
+        );
+        assert!(clock.expiry_time() >= Some(before), "a cluster of one node");
 
-    #[tokio::test]
-    async fn late_heartbeats_do_not_let_a_wait_begin_in_the_past() {
-        for (behind_ms, is_own) in [(500, true), (60_000, false)] {
-            let (clock, before) = (
-                ClusterClock::new(Duration::from_secs(30)),
-                SystemClock.wall(),
-            );
-            clock.set_peers(vec![2]);
-            clock.on_heartbeat(2, before.0 - behind_ms);
-            assert_eq!(clock.for_new_waits() >= before, is_own);
-        }
+        clock.set_members([2].into(), true);
+        assert_eq!(clock.bounds().agreement, Agreement::Unconfirmed);
+        assert!(clock.earliest() >= before && clock.expiry_time().is_none());
+
+        clock.set_members([2, 3].into(), false);
+        assert_eq!((clock.earliest().0, clock.expiry_time()), (0, None));
+
+        clock.measure(2, before.0 - 3_600_000);
+        assert_eq!(
+            (clock.verdict(), clock.expiry_time()),
+            (Verdict::Disputed, None)
+        );
+        assert!(clock.earliest() < before && clock.wall() >= before);
+
+        clock.measure(4, before.0);
+        assert_eq!(clock.verdict(), Verdict::Disputed, "no member");
+        clock.measure(3, SystemClock.wall().0 + 10);
+        assert_eq!(clock.verdict(), Verdict::Right);
+        assert!(clock.expiry_time() >= Some(before));
+        assert!(clock.behind_machine_ms() < 1_000);
     }
 }

@@ -5,7 +5,7 @@
 //!                                                          ▲
 //! liveness ── heartbeats ──▶ controller ── ClusterChange ──┘
 //! ```
-//! [`member`] has the state of this node, and [`tasks`] runs it. [`join`] finds the other nodes through the seeds.
+//! [`member`] has the state of this node, [`tasks`] runs it, and [`hand_over`] ends it. [`join`] finds the other nodes through the seeds.
 //! The [`controller`] is the node that leads the metadata log. It applies the rules of the crate `replication` to the metadata.
 //! [`liveness`] decides from the answers to heartbeats whether this node may serve clients. [`replicas`] copies the logs.
 //! [`placement`] decides which nodes get the replicas of new partitions.
@@ -16,6 +16,7 @@ mod client_requests;
 mod clock;
 mod control;
 mod controller;
+mod hand_over;
 mod join;
 pub mod layout;
 mod liveness;
@@ -34,6 +35,7 @@ mod tasks;
 pub use client_address::ClientAddress;
 pub use client_requests::Election;
 pub use clock::ClusterClock;
+pub use controller::candidates::ComparisonNeeded;
 pub use controller::decisions::PartitionId;
 pub use join::address::validate;
 pub use join::member_file::is_member;
@@ -44,3 +46,4 @@ pub use liveness::{Excluded, NotServing};
 pub use liveness::{impairment::Impairment, link_report::LinkReport};
 pub use member::ClusterMember;
 pub use replicas::ReplicaBehind;
+pub use replication::clocks::Verdict as ClockVerdict;

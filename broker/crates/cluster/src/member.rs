@@ -26,6 +26,7 @@ use crate::{
     clock::ClusterClock,
     control::{ControlRequest, ControlResponse, Heartbeat},
     controller::{Controller, decisions::PartitionId},
+    join::other_members,
     join::{
         awaited_nodes::AwaitedNodes,
         bootstrap::{SeenNodes, Status, registered},
@@ -164,11 +165,16 @@ impl ClusterMember {
         &self.peers
     }
 
+    /// Tells the clock which nodes the cluster has.
+    pub(super) fn follow_clocks(&self, metadata: &Metadata) {
+        let others = other_members(&metadata.image(), self.node_id);
+        let is_only_voter = metadata.voting_nodes().into_iter().eq([self.node_id]);
+        self.clock
+            .set_members(others.into_keys().collect(), is_only_voter);
+    }
+
     /// Takes in which nodes are alive.
     pub(super) fn follow_nodes(&self, image: &Image) {
-        let live = image.live_brokers().map(|(id, _)| id);
-        self.clock
-            .set_peers(live.filter(|id| *id != self.node_id).collect());
         self.lost_nodes.update(image);
         let others = image.brokers.keys().filter(|id| **id != self.node_id);
         let others = others.copied().collect();
@@ -182,6 +188,9 @@ impl ClusterMember {
 
     /// Notes the result of a heartbeat to another node.
     pub(super) fn on_answer(&self, node: i32, answer: Option<HeartbeatAnswer>, sent_at: Instant) {
+        if let Some(wall_ms) = answer.and_then(|answer| answer.wall_ms) {
+            self.clock.measure(node, wall_ms);
+        }
         let now = Instant::now();
         self.liveness.lock().on_answer(node, answer, sent_at, now);
         self.answered.notify_one();
@@ -334,7 +343,7 @@ impl ClusterMember {
                 leads_last,
             } = *heartbeat;
             if node != self.node_id {
-                self.clock.on_heartbeat(node, wall_ms);
+                self.clock.measure(node, wall_ms);
                 self.liveness.lock().on_heartbeat(node, Instant::now());
                 self.refused_starts.forget(node);
             }

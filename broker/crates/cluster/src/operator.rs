@@ -7,14 +7,17 @@ use peers::Levels;
 use settings::SettingValues;
 
 use crate::{
-    control::ControlRequest, controller::decisions::PartitionId, member::ClusterMember,
+    control::ControlRequest,
+    controller::{candidates::ComparisonNeeded, decisions::PartitionId},
+    member::ClusterMember,
     replicas::ReplicaBehind,
 };
 
 impl ClusterMember {
-    /// Returns whether the clock of this node is too far from those of the others.
-    pub fn clock_is_off(&self) -> bool {
-        self.clock().is_off()
+    /// Returns the partitions without a leader whose only live member will not lead by itself, if this node is the controller.
+    pub fn needed_comparisons(&self) -> Vec<(PartitionId, ComparisonNeeded)> {
+        let state = self.state().ok().filter(|state| state.metadata.is_leader());
+        state.map_or_else(Vec::new, |state| state.controller.needed_comparisons())
     }
 
     /// Returns the replicas of other nodes that lack records of partitions that this node leads.

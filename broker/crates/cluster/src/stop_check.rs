@@ -87,6 +87,19 @@ pub fn obstacles(
     found
 }
 
+/// Returns a reason not to stop a node if the right clocks would lose their majority. A node that started then could not tell the time.
+pub fn of_clocks(image: &Image, wrong_clocks: &BTreeSet<i32>, node: i32) -> Option<Obstacle> {
+    let left = image.live_brokers().filter(|(id, _)| *id != node);
+    let (wrong, right): (Vec<_>, Vec<_>) = left.partition(|(id, _)| wrong_clocks.contains(id));
+    let (first, _) = wrong.first()?;
+    (image.is_live(node) && right.len() <= wrong.len()).then(|| Obstacle {
+        subject: String::new(),
+        message: format!(
+            "the clock of node {first} is wrong, and the right clocks would have no majority; synchronize it first"
+        ),
+    })
+}
+
 fn of_metadata(
     image: &Image,
     members: &Members,
@@ -160,6 +173,13 @@ mod tests {
         let image = image(0, vec![1, 2, 3]);
         assert_eq!(subjects_with(&image, &[3].into(), 2), ["", "t-0"]);
         assert_eq!(subjects_with(&image, &[3].into(), 3), [""; 0]);
+    }
+
+    #[test]
+    fn only_the_node_with_the_wrong_clock_can_stop() {
+        let image = image(0, vec![1]);
+        let objects = [1, 2, 3].map(|node| of_clocks(&image, &[2].into(), node).is_some());
+        assert_eq!(objects, [true, false, true]);
     }
 
     #[test]

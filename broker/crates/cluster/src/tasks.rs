@@ -1,7 +1,6 @@
-//! The tasks of this node as a member of a cluster, from its start to its stop.
+//! The tasks of this node as a member of a cluster, from its start until it stops.
 
 use std::{
-    collections::BTreeSet,
     path::Path,
     sync::{Arc, atomic::Ordering::SeqCst},
     time::Duration,
@@ -13,7 +12,7 @@ use partition::Registry;
 use peers::{self, Identity, Transport};
 use settings::ClusterConfig;
 use storage::tasks::watched;
-use tokio::{net::TcpListener, task::JoinSet, time::timeout};
+use tokio::{net::TcpListener, task::JoinSet};
 use tokio_util::sync::CancellationToken;
 use tracing::{error, info};
 
@@ -150,52 +149,6 @@ impl ClusterMember {
     /// Returns whether this node takes no more records of producers. The controller can still elect it, but no replica would copy its last records.
     pub fn is_stopping(&self) -> bool {
         self.is_stopping.load(SeqCst)
-    }
-
-    /// Lets other nodes lead the partitions and the metadata of this one, before it stops.
-    pub fn hand_over(&self) -> BoxFuture<'_, ()> {
-        Box::pin(async move {
-            self.is_stopping.store(true, SeqCst);
-            let (Ok(state), Ok(replicas)) = (self.state(), self.replicas()) else {
-                return;
-            };
-            let session = self.config.timeouts.session;
-            let epochs = replicas.next_leaders(&[]).into_iter().map(|(of, _)| of);
-            let uncommitted = replicas.drain_for_stop(epochs.collect()).await;
-            if !uncommitted.as_ref().is_ok_and(Vec::is_empty) {
-                info!("this node stops before all its records are committed");
-            }
-            let partitions: Vec<_> = replicas
-                .next_leaders(&uncommitted.unwrap_or_default())
-                .iter()
-                .map(|(of, next)| ((of.topic, of.partition), of.epoch, *next))
-                .collect();
-            if !partitions.is_empty() {
-                let request = async {
-                    let request = ControlRequest::HandOver(partitions.clone());
-                    if let ControlResponse::Done { version } = self.control(request).await {
-                        state.metadata.applied(version).await;
-                    }
-                };
-                // The metadata has the result, also after a timeout.
-                let _ = timeout(session, request).await;
-                let image = state.metadata.image();
-                let states = partitions
-                    .iter()
-                    .filter_map(|(id, ..)| image.partition(*id));
-                let kept = states
-                    .filter(|state| state.leader == Some(self.node_id))
-                    .count();
-                let moved = partitions.len() - kept;
-                info!(moved, kept, "handed partitions over to other nodes");
-            }
-            if state.metadata.is_leader() {
-                state
-                    .metadata
-                    .transfer_leadership(session, &BTreeSet::new())
-                    .await;
-            }
-        })
     }
 }
 

@@ -107,14 +107,9 @@ impl Broker {
         Caller::of_session(&self.auth, &self.metadata.image().access, session, api)
     }
 
-    /// Returns the time for new records. The nodes of a cluster agree about it, so that a record which is held is not due already.
+    /// Returns the time by which held records are due.
     pub fn now(&self) -> TimestampMs {
-        time_for_new_records(self.member.as_deref(), &*self.clock)
-    }
-
-    /// Returns the time at which a delay begins.
-    pub fn wait_start(&self) -> TimestampMs {
-        time_for_new_waits(self.member.as_deref(), &*self.clock)
+        self.clock.earliest()
     }
 
     /// Gets the latest metadata from the controller. If none responds, this node continues with the image that it has.
@@ -139,14 +134,4 @@ impl Broker {
         self.registry.reconciled_to(version).await;
         Ok(outcome)
     }
-}
-
-/// Returns the time of [`Broker::now`].
-pub fn time_for_new_records(member: Option<&ClusterMember>, clock: &dyn Clock) -> TimestampMs {
-    member.map_or_else(|| clock.wall(), |member| member.clock().for_new_records())
-}
-
-/// Returns the time of [`Broker::wait_start`].
-pub fn time_for_new_waits(member: Option<&ClusterMember>, clock: &dyn Clock) -> TimestampMs {
-    member.map_or_else(|| clock.wall(), |member| member.clock().for_new_waits())
 }

@@ -38,6 +38,11 @@ pub fn replay_connections() -> usize {
     (files() / 16).clamp(CONNECTIONS_MIN, 1 << 16)
 }
 
+/// Returns the most open files of timers. A partition has up to 77, so they are opened when they are used.
+pub fn timer_files() -> usize {
+    files() / 16
+}
+
 /// Returns the most threads that may wait for a disk or a lock. Clients that use the same partition or group start one each.
 pub fn blocking_threads() -> usize {
     (limit(Resource::Data) / DATA_PER_THREAD).clamp(32, 512)

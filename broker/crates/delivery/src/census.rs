@@ -76,7 +76,10 @@ impl DeliveryContext {
             self.oldest_records().await
         };
         while let Some(oldest) = self.stopped.run_until_cancelled(next()).await {
-            let (gauges, now) = (&self.metrics.shares().oldest_age, self.host.now().0);
+            let (gauges, now) = (
+                &self.metrics.shares().oldest_age,
+                self.host.clock().wall().0,
+            );
             gauges.reset();
             for (group, time) in oldest.into_iter().take(AGES_MAX) {
                 gauges

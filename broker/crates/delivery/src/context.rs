@@ -5,25 +5,21 @@ use std::{fmt::Debug, sync::Arc};
 use coordinators::group::Groups;
 use metadata::ProducerIds;
 use parking_lot::Mutex;
+use scheduler::Clock;
 use security::{Session, acl::Operation};
 use settings::{
     LiveConfig,
     share_groups::{ShareConfig, ShareGroupConfig},
 };
-use storage::units::TimestampMs;
 use telemetry::Metrics;
 use tokio_util::sync::CancellationToken;
 
 use crate::state::StateStore;
 
-/// The clocks and the ACLs of the node.
+/// The clock and the ACLs of the node.
 pub trait Host: Debug + Send + Sync {
-    /// Returns the time for new records.
-    fn now(&self) -> TimestampMs;
-    /// Returns the time at which a new wait begins.
-    fn wait_start(&self) -> TimestampMs;
-    /// Returns the time up to which held records are due.
-    fn delivery_time(&self) -> TimestampMs;
+    /// Returns the clock of the node.
+    fn clock(&self) -> &dyn Clock;
     /// Returns whether a user may do something with a topic.
     fn allows(&self, user: &Session, operation: Operation, topic: &str) -> bool;
 }
@@ -37,7 +33,7 @@ pub struct DeliveryContext {
     pub groups: Groups,
     /// The settings of the node.
     pub config: LiveConfig,
-    /// The clocks and the ACLs.
+    /// The clock and the ACLs.
     pub host: Box<dyn Host>,
     /// Allocates the producer ids of dead letters.
     pub producer_ids: Arc<ProducerIds>,

@@ -17,6 +17,7 @@ use futures::{
 use kafka_compat::{protocol::error::ResponseError as Kafka, records};
 use parking_lot::Mutex;
 use partition::{Confirmation, Partition, WorkPermit};
+use scheduler::Agreement;
 use serde::{Deserialize, Serialize};
 use settings::share_groups::ShareGroupConfig;
 use storage::{
@@ -210,11 +211,17 @@ impl SharePartition {
     ) -> Option<R> {
         let mut window = blocking::lock_in_place(&self.window);
         let window = window.as_mut()?;
+        let time = self.context.host.clock().bounds();
+        // A wait cannot be refused. One that ends too soon does less harm than one that a fast clock makes days longer.
+        let wait_start = match time.agreement {
+            Agreement::Disputed => time.earliest,
+            Agreement::Agreed | Agreement::Unconfirmed => time.latest,
+        };
         let rules = Rules {
             config,
             now: i64::try_from(self.created.elapsed().as_millis()).ok()?,
-            wall: self.context.host.wait_start().0,
-            due: self.context.host.delivery_time().0,
+            wall: wait_start.0,
+            due: time.earliest.0,
         };
         let deadline = window.next_deadline(&rules);
         // The settings of the caller can be a second old.

@@ -99,6 +99,13 @@ impl InboxWait {
         state.blocked.is_none()
     }
 
+    /// Returns a time before which no record that is still to be pulled was acked in its inbox, or before which its job did not exist.
+    pub fn pulled_since_ms(&self) -> Option<i64> {
+        let state = self.0.lock();
+        let since = |inbox: &Inbox| inbox.read_up_to.0.max(inbox.awaited.job_created_ms);
+        state.inboxes.iter().map(since).min()
+    }
+
     /// Returns the due time from which on overdue records are held, because their replacements or cancels may follow in an inbox.
     pub fn holds_overdue_from(&self) -> Option<DueTime> {
         let state = self.0.lock();
@@ -110,6 +117,8 @@ impl InboxWait {
 
 #[cfg(test)]
 mod tests {
+    use scheduler::TimerKey;
+
     use super::*;
     use crate::testing::{T0, World};
 
@@ -165,6 +174,35 @@ mod tests {
         world.tick(T0);
         assert_eq!(read(&mut world, "a", 1, T0 + 900), [1]);
         assert_eq!(world.pending(), 0);
+    }
+
+    #[tokio::test]
+    async fn a_late_schedule_skips_to_no_occurrence_behind_the_read_time() {
+        let mut world = World::new();
+        assert!(world.partition.set_awaited_inboxes(&[awaited(&world, "a")]));
+        let headers = [
+            ("chronos-repeat", "@every 10s"),
+            ("chronos-schedule-key", "k"),
+        ];
+        let headers = headers.map(|(name, value)| (name, value.to_owned()));
+        world.produce(&[(headers.to_vec(), "v")]).unwrap();
+        world.tick(T0);
+        let read_up_to = T0 + 100_000;
+        world
+            .partition
+            .inbox_wait()
+            .note_read("a", 1, TimestampMs(read_up_to));
+        world.fire.watch(&world.partition);
+        for _ in 0..3 {
+            world.tick(T0 + 200_000);
+        }
+        assert_eq!(world.delivered_ids().len(), 1);
+        let held = world
+            .partition
+            .held()
+            .list(TimerKey::FIRST, DueTime(i64::MAX), 9)
+            .unwrap();
+        assert!((read_up_to..=read_up_to + 10_000).contains(&held[0].key.due.0));
     }
 
     #[tokio::test]

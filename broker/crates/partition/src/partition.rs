@@ -270,6 +270,16 @@ impl Partition {
         Ok(retained)
     }
 
+    /// Applies only the limit of bytes, as needed while nothing may expire. Blocks on the disk.
+    pub(crate) fn retain_by_size(&self, now_ms: i64) -> io::Result<Retained> {
+        let rules = RetentionRules {
+            retention_ms: None,
+            needed: *self.needed.read(),
+            ..self.config().retention
+        };
+        self.retain_by(&rules, now_ms)
+    }
+
     /// Removes the segments whose records a client has deleted, and no others: only a retention pass knows which are needed. Blocks on the disk.
     pub fn remove_deleted(&self, now_ms: i64) -> io::Result<Retained> {
         let rules = RetentionRules {

@@ -58,6 +58,7 @@ fn take_over(world: &mut World, log: &Arc<Log>, epoch: LeaderEpoch) {
         partition: old.key,
         window_ms: HOUR,
         now,
+        earliest: now,
     };
     let ids = DedupState {
         recent: message_ids::open(log, index, rules).unwrap(),
@@ -386,6 +387,7 @@ async fn a_replica_that_was_just_opened_does_not_take_its_log_for_one_with_ids()
         partition: key,
         window_ms: HOUR,
         now: world.now(),
+        earliest: world.now(),
     };
     message_ids::prepare(&log, index, rules, &|| false).unwrap();
     assert_eq!(index.mark(key), None);
@@ -412,6 +414,7 @@ async fn a_prepared_replica_reads_only_the_end_of_the_log() {
         partition: key,
         window_ms: HOUR,
         now: world.now(),
+        earliest: world.now(),
     };
     message_ids::prepare(&log, &index, rules, &|| true).unwrap();
     assert_eq!(index.mark(key), None, "it was stopped");

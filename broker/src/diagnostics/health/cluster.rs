@@ -6,7 +6,7 @@ use std::{
 };
 
 use cluster::{
-    UnjoinedNode,
+    ComparisonNeeded, UnjoinedNode,
     layout::{first_without_leader, without_node},
 };
 use metadata::{Image, PartitionState, Topic};
@@ -17,7 +17,7 @@ use super::{
     Problem, Reason, agreement, certificates, few_replicas, header_faults, held_twice,
     misplaced_keys, placement, problem, problems_of_links, refills, truncate,
 };
-use crate::diagnostics::report::{NoReport, Reports};
+use crate::diagnostics::report::{ClockDoubt, NoReport, NodeReport, Reports};
 
 /// If more replicas of a node are not in sync, only their number is shown.
 const REPLICAS_SHOWN_MAX: usize = 5;
@@ -42,6 +42,11 @@ pub fn problems_of_cluster(
         .flatten()
         .flat_map(|r| r.stalled.iter().copied());
     let stalled = stalled.collect();
+    let needed_comparisons = reports
+        .values()
+        .flatten()
+        .flat_map(|r| r.needed_comparisons.iter().copied())
+        .collect();
     let mut found = lost_nodes(image, &reports);
     // The cause is more useful than the fact that the node does not respond.
     found.retain(|lost| {
@@ -77,6 +82,7 @@ pub fn problems_of_cluster(
         found.extend(few_replicas::problem_of(image, &reports, topic));
         for (index, partition) in (0i32..).zip(&topic.partitions) {
             let cluster = Cluster {
+                needed_comparisons: &needed_comparisons,
                 nodes: &nodes,
                 behind: &behind,
                 stalled: &stalled,
@@ -140,6 +146,21 @@ fn count_replicas(found: &mut Vec<Problem>) {
     }));
 }
 
+/// Returns what is wrong with the time of a node.
+fn clock_problem(report: &NodeReport) -> Option<&'static str> {
+    match report.clock_doubt {
+        Some(ClockDoubt::Disputed) => Some(
+            "the clocks that it knows disagree, and none has a majority, so it refuses relative delays and append times, and lets nothing expire; synchronize all clocks, and start or remove a node that is down",
+        ),
+        Some(ClockDoubt::Unconfirmed) => Some(
+            "no other node has confirmed its clock, so retention by time and compaction wait; start the other node, or give it up with chronosctl cluster remove",
+        ),
+        None => report.clock_is_off.then_some(
+            "its clock differs from those of the other nodes, which lead its partitions if they can; synchronize it, for example with chrony",
+        ),
+    }
+}
+
 /// Returns the problems that nodes report about themselves, without those that are already `known`.
 fn of_single_nodes(reports: Reports, known: &[Problem]) -> Vec<Problem> {
     let mut seen: BTreeSet<(Reason, String)> = known
@@ -150,8 +171,7 @@ fn of_single_nodes(reports: Reports, known: &[Problem]) -> Vec<Problem> {
     let mut found = Vec::new();
     for (node, report) in reports {
         let Ok(report) = report else { continue };
-        if report.clock_is_off {
-            let why = "its clock differs from those of the other nodes, which lead its partitions if they can; synchronize it, for example with chrony";
+        if let Some(why) = clock_problem(&report) {
             found.push(Problem {
                 node: Some(node),
                 ..problem(Reason::ClockDiffers, "", why)
@@ -217,15 +237,19 @@ fn lost_nodes(image: &Image, reports: &Reports) -> Vec<Problem> {
 }
 
 /// Returns why a partition has no leader, and what gives it one.
-pub fn why_no_leader(partition: &PartitionState, nodes: &Nodes) -> String {
+pub fn why_no_leader(
+    partition: &PartitionState,
+    nodes: &Nodes,
+    needed: Option<ComparisonNeeded>,
+) -> String {
     match list(&partition.isr) {
         _ if let Some(node) = partition.survivor => format!(
             "it has no leader, and since the recovery only node {node} has its records. Start that node. If its log is too short, allow unclean elections until it leads, which keeps the rest. Only if the log does not open, also start the node without the folder of the partition, which gives up all records"
         ),
-        _ if let [node] = partition.live_isr(nodes)[..] => format!(
-            "it has no leader until the log of node {node} was compared with that of another replica in sync ({}); start one. After 30 s, node {node} leads without that, unless its log shows a loss. If the others are lost for good, allow unclean elections until it has a leader",
-            list(&partition.isr.iter().copied().filter(|other| *other != node).collect::<Vec<_>>())
-        ),
+        _ if let [node] = partition.live_isr(nodes)[..] => {
+            let others: Vec<_> = partition.isr.iter().copied().filter(|other| *other != node).collect();
+            why_not_compared(node, &list(&others), needed)
+        }
         isr if isr.is_empty() => "it has no leader, and no replica has all records. Start the nodes of its replicas. If a recovery has found none of them, move it to live nodes".into(),
         isr => format!(
             "it has no leader until node {isr} is alive and has its log; /readyz of a running node says what it lacks"
@@ -233,8 +257,29 @@ pub fn why_no_leader(partition: &PartitionState, nodes: &Nodes) -> String {
     }
 }
 
+/// Returns why the only live replica in sync does not lead. `others` are those that are away.
+fn why_not_compared(node: i32, others: &str, needed: Option<ComparisonNeeded>) -> String {
+    let next = match needed {
+        Some(ComparisonNeeded::Starting(other)) => {
+            format!(
+                "Node {other} runs, but is not ready yet; its /readyz says why. If it never gets ready, stop it for 30 s"
+            )
+        }
+        Some(ComparisonNeeded::ShowsLoss) => format!(
+            "The log of node {node} may have lost its end, so it does not lead alone. Start another one, with an empty data folder if its disk is lost. If none can start, allow unclean elections until it has a leader"
+        ),
+        None => format!(
+            "Start one. If none runs for 30 s, node {node} leads without that, unless chronosctl cluster health says that its log has lost its end"
+        ),
+    };
+    format!(
+        "it has no leader until the log of node {node} was compared with that of another replica in sync ({others}). {next}"
+    )
+}
+
 /// The state of a partition, from which its problems follow.
 struct Cluster<'a> {
+    needed_comparisons: &'a BTreeMap<(TopicId, i32), ComparisonNeeded>,
     nodes: &'a Nodes,
     behind: &'a Behind,
     stalled: &'a BTreeSet<(TopicId, i32)>,
@@ -247,7 +292,11 @@ impl Cluster<'_> {
         let live = rules.in_sync(self.nodes);
         let name = format!("{}-{index}", topic.name);
         if !live.contains(&partition.leader_id()) {
-            let why = why_no_leader(partition, self.nodes);
+            let why = why_no_leader(
+                partition,
+                self.nodes,
+                self.needed_comparisons.get(&(topic.id, index)).copied(),
+            );
             return vec![problem(Reason::PartitionOffline, name, why)];
         }
         let mut found = Vec::new();
@@ -339,7 +388,6 @@ mod tests {
     use metadata::Command;
 
     use super::*;
-    use crate::diagnostics::report::NodeReport;
 
     /// Returns three nodes, of which the last is lost, and topics with these replicas.
     fn image(topics: &[(&str, Vec<i32>)]) -> Image {

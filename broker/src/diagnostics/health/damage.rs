@@ -54,7 +54,26 @@ pub(super) fn problems(broker: &Broker) -> Vec<Problem> {
         let why = "logs on this disk were damaged three times within a week; replace the disk, and start the node with an empty data folder";
         problem(Reason::Damaged, "", why)
     });
-    named.chain(failing).collect()
+    let cuts = suspicious_cuts(broker, &image);
+    named.chain(cuts).chain(failing).collect()
+}
+
+/// Returns the only replicas of partitions from which a start has cut what looks like damage. Blocks on the disk.
+fn suspicious_cuts(broker: &Broker, image: &Image) -> impl Iterator<Item = Problem> {
+    let online = broker.registry.online().into_iter();
+    let alone = online.filter(|partition| {
+        let state = image.partition((partition.key.topic, partition.key.index));
+        state.is_some_and(|state| state.replicas.len() == 1)
+    });
+    alone.filter_map(|partition| {
+        let mark = partition.log().suspicious_cuts().pop()?;
+        let why = format!(
+            "a start has cut an end off the log that looks damaged, so acked records may be lost; a power loss can look the same. Restore them from a backup, or accept the loss. Then remove the file {}",
+            mark.display()
+        );
+        let name = format!("{}-{}", partition.topic, partition.key.index);
+        Some(problem(Reason::Damaged, name, why))
+    })
 }
 
 /// Returns the partitions that refuse records because no replica has all their message ids.

@@ -204,7 +204,12 @@ pub(super) async fn check_stop(
         .chain(lagging)
         .chain(full.map(|(id, _)| *id))
         .collect();
-    let obstacles = stop_check::obstacles(&image, &broker.metadata.members(), &impaired, node);
+    let mut obstacles = stop_check::obstacles(&image, &broker.metadata.members(), &impaired, node);
+    let wrong_clocks = reports
+        .iter()
+        .filter(|(_, report)| report.as_ref().is_ok_and(|report| report.clock_is_off));
+    let wrong_clocks = wrong_clocks.map(|(id, _)| *id).collect();
+    obstacles.extend(stop_check::of_clocks(&image, &wrong_clocks, node));
     let to_proto = |obstacle: stop_check::Obstacle| pb::StopObstacle {
         subject: obstacle.subject,
         message: obstacle.message,

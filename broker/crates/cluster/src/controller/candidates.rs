@@ -1,12 +1,16 @@
 //! The logs of partitions without a leader, as their nodes have reported them to the controller.
 
 use std::{
-    collections::{BTreeMap, HashMap},
+    collections::{BTreeMap, BTreeSet, HashMap},
     time::Duration,
 };
 
 use metadata::Image;
-use replication::{comparison::WAIT_MS, election::CandidateLog};
+use replication::{
+    comparison::{WAIT_MS, shows_loss},
+    election::CandidateLog,
+};
+use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use super::decisions::PartitionId;
@@ -14,6 +18,23 @@ use crate::control::ReportedLog;
 
 /// How long two members of the ISR wait for the reports of the other live replicas.
 const REPORTS_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a member waits for a second one that does not run.
+pub(super) const WAIT: Duration = Duration::from_millis(WAIT_MS.unsigned_abs());
+
+/// Why the only live member of an ISR does not lead after [`WAIT`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ComparisonNeeded {
+    /// This other member runs, and has not opened its logs yet.
+    Starting(i32),
+    /// The log of the live member may have lost committed records.
+    ShowsLoss,
+}
+
+/// Returns a member of the ISR that runs, but is not ready to report its log.
+fn starting_member(image: &Image, isr: &[i32], running: &BTreeSet<i32>) -> Option<i32> {
+    let is_starting = |node: &i32| running.contains(node) && !image.is_live(*node);
+    isr.iter().copied().find(is_starting)
+}
 
 #[derive(Debug)]
 struct Report {
@@ -58,8 +79,13 @@ impl Candidates {
     }
 
     /// Returns the logs of each partition that has no leader, once all live replicas have reported theirs, or a member has waited for them in vain. Forgets all others, and those of earlier starts: a log
-    /// can be shorter after a start.
-    pub(super) fn leaderless(&mut self, image: &Image, now: Instant) -> Vec<Leaderless> {
+    /// can be shorter after a start. `running` are the nodes that have answered within [`WAIT`].
+    pub(super) fn leaderless(
+        &mut self,
+        image: &Image,
+        running: &BTreeSet<i32>,
+        now: Instant,
+    ) -> Vec<Leaderless> {
         let nodes = image.nodes();
         self.0.retain(|partition, (epoch, reports)| {
             let state = image.partition(*partition);
@@ -91,11 +117,34 @@ impl Candidates {
                 complete.push(Leaderless {
                     partition: *partition,
                     logs: reports.values().map(|report| report.log).collect(),
-                    has_waited: waited >= Duration::from_millis(WAIT_MS.unsigned_abs()),
+                    has_waited: waited >= WAIT
+                        && starting_member(image, &state.isr, running).is_none(),
                 });
             }
         }
         complete
+    }
+
+    /// Returns the partitions whose only live member will not lead by itself. `running` are the nodes that answer.
+    pub(super) fn needed_comparisons(
+        &self,
+        image: &Image,
+        running: &BTreeSet<i32>,
+    ) -> Vec<(PartitionId, ComparisonNeeded)> {
+        let nodes = image.nodes();
+        let needed = self.0.iter().filter_map(|(partition, (epoch, reports))| {
+            let state = image.partition(*partition)?;
+            let ([member], None) = (&state.live_isr(&nodes)[..], state.leader) else {
+                return None;
+            };
+            if let Some(node) = starting_member(image, &state.isr, running) {
+                return Some((*partition, ComparisonNeeded::Starting(node)));
+            }
+            let logs: Vec<_> = reports.values().map(|report| report.log).collect();
+            (state.leader_epoch == *epoch && shows_loss(&reports.get(member)?.log, &logs))
+                .then_some((*partition, ComparisonNeeded::ShowsLoss))
+        });
+        needed.collect()
     }
 }
 
@@ -110,6 +159,10 @@ mod tests {
 
     /// Returns the metadata of three nodes, of which 1 was the only one in sync and is lost. The partition has no leader in epoch 4.
     fn image() -> Image {
+        image_with(&[1])
+    }
+
+    fn image_with(isr: &[i32]) -> Image {
         let mut image = Image::of_three_nodes(&[1]);
         image.apply(Command::CreateTopic {
             level: peers::level::Level::FIRST,
@@ -121,7 +174,7 @@ mod tests {
         let state = PartitionState {
             leader: None,
             leader_epoch: 4,
-            isr: vec![1],
+            isr: isr.to_vec(),
             partition_epoch: 9,
             ..PartitionState::new(vec![1, 2, 3])
         };
@@ -151,14 +204,33 @@ mod tests {
     }
 
     #[test]
+    fn the_wait_does_not_run_while_a_member_opens_its_logs() {
+        let (image, start) = (image_with(&[1, 2]), Instant::now());
+        let mut candidates = Candidates::default();
+        candidates.report(2, &reported(2, 4, 10), start);
+        candidates.report(3, &reported(3, 4, 20), start);
+        for (running, has_waited, needed) in [
+            ([1, 3].into(), false, ComparisonNeeded::Starting(1)),
+            ([3].into(), true, ComparisonNeeded::ShowsLoss),
+        ] {
+            let found = candidates.leaderless(&image, &running, start + 10 * WAIT);
+            assert_eq!(found[0].has_waited, has_waited);
+            assert_eq!(
+                candidates.needed_comparisons(&image, &running),
+                [(PARTITION, needed)]
+            );
+        }
+    }
+
+    #[test]
     fn logs_count_when_all_live_replicas_have_reported_theirs() {
         let (image, now) = (image(), Instant::now());
         let mut candidates = Candidates::default();
         candidates.report(2, &reported(2, 4, 10), now);
-        assert_eq!(candidates.leaderless(&image, now), []);
+        assert_eq!(candidates.leaderless(&image, &BTreeSet::new(), now), []);
         candidates.report(2, &reported(3, 4, 20), now);
         assert_eq!(
-            candidates.leaderless(&image, now),
+            candidates.leaderless(&image, &BTreeSet::new(), now),
             [],
             "from an earlier start"
         );
@@ -167,8 +239,15 @@ mod tests {
             let logs = found.into_iter().flat_map(|found| found.logs);
             logs.map(|log| log.log_end).collect()
         };
-        assert_eq!(ends(candidates.leaderless(&image, now)), [10, 20]);
+        assert_eq!(
+            ends(candidates.leaderless(&image, &BTreeSet::new(), now)),
+            [10, 20]
+        );
         candidates.report(3, &reported(3, 5, 20), now);
-        assert_eq!(candidates.leaderless(&image, now), [], "another epoch");
+        assert_eq!(
+            candidates.leaderless(&image, &BTreeSet::new(), now),
+            [],
+            "another epoch"
+        );
     }
 }

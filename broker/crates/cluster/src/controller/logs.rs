@@ -7,6 +7,7 @@ use tracing::warn;
 
 use super::{
     Controller,
+    candidates::{ComparisonNeeded, WAIT},
     change_log::Cause,
     decisions::{Draft, PartitionId},
 };
@@ -23,7 +24,9 @@ impl Controller {
             .lock()
             .report(broker_epoch, logs, Instant::now());
         let elect = |draft: &mut Draft<'_>, image: &Image| {
-            let leaderless = self.candidates.lock().leaderless(image, Instant::now());
+            let now = Instant::now();
+            let running = self.liveness.lock().answered_within(WAIT, now);
+            let leaderless = self.candidates.lock().leaderless(image, &running, now);
             let elected = leaderless.into_iter().filter_map(|of| {
                 let won = draft.elect_by_logs(of.partition, &of.logs, of.has_waited)?;
                 Some((of.partition, won))
@@ -56,6 +59,12 @@ impl Controller {
             }
         }
         decided.into()
+    }
+
+    /// Returns the partitions without a leader whose only live member will not lead by itself. Only the controller knows some.
+    pub(crate) fn needed_comparisons(&self) -> Vec<(PartitionId, ComparisonNeeded)> {
+        let running = (self.liveness.lock()).answered_within(self.timeouts.session, Instant::now());
+        (self.candidates.lock()).needed_comparisons(&self.metadata.image(), &running)
     }
 
     /// Notes which replicas of a node are damaged, and which have replaced their logs.

@@ -3,7 +3,7 @@
 //! Each node has this, but only the leader of the metadata log decides. It decides one event after the other, each from the image that has all changes
 //! before, so that no decision is made from outdated metadata.
 
-mod candidates;
+pub(crate) mod candidates;
 mod change_log;
 pub(crate) mod decisions;
 mod draining;
@@ -25,6 +25,7 @@ use futures::future::BoxFuture;
 use metadata::{ClusterChange, Command, Image, Metadata, MetadataError};
 use parking_lot::Mutex;
 use replication::fencing::Fencing;
+use scheduler::Clock;
 use settings::ClusterTimeouts;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -299,7 +300,7 @@ impl Controller {
         let mut draft = Draft::new(&image, &last_choice);
         let result = decide(&mut draft, &image);
         let mut change = draft.finish();
-        timed_epochs::raise(&mut change, &image, self.clock.for_new_waits());
+        timed_epochs::raise(&mut change, &image, self.clock.wall());
         Box::pin(self.drain_leaders(&image, &mut change)).await;
         if !change.is_empty() {
             let changes = Changes::of(&image, &change);

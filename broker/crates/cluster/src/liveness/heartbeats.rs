@@ -7,14 +7,17 @@ use std::{
 };
 
 use bytes::Bytes;
+use futures::{StreamExt, stream::FuturesUnordered};
 use metadata::Metadata;
 use peers::{CallError, Kind, Purpose, json};
-use scheduler::{Clock, SystemClock};
+use replication::clocks::Verdict;
+use scheduler::{Agreement, Clock, SystemClock};
 use storage::disk::syncs;
 use tokio::{task::JoinSet, time::Instant};
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
+use super::HeartbeatAnswer;
 use crate::{
     control::{ControlRequest, Heartbeat},
     join::other_members,
@@ -42,6 +45,7 @@ pub(crate) async fn run(
     // Dropping the set ends its tasks.
     let mut tasks = JoinSet::new();
     loop {
+        member.follow_clocks(metadata);
         let others = {
             let image = images.borrow_and_update();
             member.follow_nodes(&image);
@@ -81,6 +85,29 @@ pub(crate) async fn run(
     }
 }
 
+/// Sends one heartbeat to each other node, and returns when the clocks agree or no further answer comes. A start needs the time before it opens
+/// logs: it removes expired message ids and producers.
+pub(crate) async fn measure_clocks(member: &ClusterMember, metadata: &Metadata) {
+    member.follow_clocks(metadata);
+    let Some(payload) = own_heartbeat(member, metadata).and_then(|own| json(&own).ok()) else {
+        return;
+    };
+    let others = other_members(&metadata.image(), member.node_id);
+    let measure = |(node, (address, _)): (i32, (String, i64))| {
+        let peer = member.peers.get((node, &address), Purpose::Control);
+        let payload = payload.clone();
+        async move {
+            let timeout = member.config.timeouts.session / 2;
+            let answer = peer.call(Kind::Heartbeat, payload, timeout).await.ok()?;
+            let answer: HeartbeatAnswer = serde_json::from_slice(&answer).ok()?;
+            member.clock().measure(node, answer.wall_ms?);
+            Some(())
+        }
+    };
+    let mut calls: FuturesUnordered<_> = others.into_iter().map(measure).collect();
+    while member.clock().bounds().agreement != Agreement::Agreed && calls.next().await.is_some() {}
+}
+
 fn own_heartbeat(member: &ClusterMember, metadata: &Metadata) -> Option<Heartbeat> {
     let image = metadata.image();
     let broker = image.brokers.get(&member.node_id)?;
@@ -88,7 +115,7 @@ fn own_heartbeat(member: &ClusterMember, metadata: &Metadata) -> Option<Heartbea
         node: member.node_id,
         broker_epoch: broker.member.as_ref()?.broker_epoch,
         wall_ms: SystemClock.wall().0,
-        leads_last: member.clock().is_off()
+        leads_last: member.clock().verdict() == Verdict::Wrong
             || member.lacks_space()
             || member.stuck().is_some()
             || member.impaired.lock().lasting().is_some(),

@@ -50,6 +50,8 @@ pub(super) struct HeartbeatAnswer {
     pub(super) loses_large_packets: bool,
     /// Whether the large calls of all other nodes to it get lost. A node of level 2 does not know.
     pub(super) gets_no_large_packets: Option<bool>,
+    /// The time of its clock. Nodes of level 3 send it only in their own heartbeats.
+    pub(super) wall_ms: Option<i64>,
 }
 
 /// Whether a controller can change the metadata.
@@ -215,6 +217,11 @@ impl Liveness {
         self.nodes_where(|link| now - link.answered_at >= self.timeout)
     }
 
+    /// Returns the nodes that have answered within `time`. A node answers as soon as it runs, also while it opens its logs.
+    pub(super) fn answered_within(&self, time: Duration, now: Instant) -> BTreeSet<i32> {
+        self.nodes_where(|link| now - link.answered_at < time)
+    }
+
     /// Returns the nodes that have not answered for `time`, and those that cannot call this one.
     pub(super) fn disconnected(&self, time: Duration, now: Instant) -> BTreeSet<i32> {
         self.nodes_where(|link| now - link.answered_at >= time || link.answer.cannot_call)
@@ -292,6 +299,7 @@ mod tests {
 
     const TIMEOUT: Duration = Duration::from_secs(2);
     const WELL: HeartbeatAnswer = HeartbeatAnswer {
+        wall_ms: None,
         version: 0,
         excluded: None,
         cannot_call: false,

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use metadata::{Image, Metadata};
 use partition::Registry;
+use scheduler::{Clock, SystemClock};
 use tokio::{
     sync::watch,
     time::{Instant, sleep, sleep_until},
@@ -124,6 +125,7 @@ impl ClusterMember {
             has_bad_disk: self.has_bad_disk(),
             loses_large_packets,
             gets_no_large_packets,
+            wall_ms: Some(SystemClock.wall().0),
         }
     }
 

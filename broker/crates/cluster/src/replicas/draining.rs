@@ -29,7 +29,8 @@ impl ReplicaManager {
         self.finish_appends(epochs).await
     }
 
-    async fn finish_appends(
+    /// Does the work of [`Self::drain`], without the wait for workers.
+    pub(crate) async fn finish_appends(
         self: &Arc<Self>,
         epochs: Vec<LeaderEpochOf>,
     ) -> Result<Vec<LeaderEpochOf>, String> {
@@ -45,14 +46,16 @@ impl ReplicaManager {
         }
     }
 
-    /// Drains these epochs because this node stops, after it has waited for its workers. Later calls of [`Self::drain`] report no epoch, so that the controller postpones no change.
-    pub async fn drain_for_stop(
-        self: &Arc<Self>,
-        epochs: Vec<LeaderEpochOf>,
-    ) -> Result<Vec<LeaderEpochOf>, String> {
-        let drained = self.finish_appends(epochs).await;
+    /// Returns how far the logs of these epochs are committed, as one number that grows with each commit.
+    pub(crate) fn commit_progress(&self, epochs: &[LeaderEpochOf]) -> i128 {
+        let led = epochs.iter().filter_map(|of| self.led_up_to(of));
+        led.map(|led| i128::from(led.partition.offsets().high_watermark.0))
+            .sum()
+    }
+
+    /// Notes that this node stops, and waits for no further commit. Later calls of [`Self::drain`] report no epoch, so that the controller postpones no change.
+    pub(crate) fn end_draining(&self) {
         self.is_drained.store(true, SeqCst);
-        drained
     }
 
     /// Waits until this node has begun these epochs, or later ones. If the controller changes a partition twice, it can be faster than this node.

@@ -384,8 +384,8 @@ fn has_rack_selector(broker: &Broker) -> bool {
         .is_some_and(|cluster| cluster.has_rack_selector)
 }
 
-/// Reads a log from the requested offset on. `seen` is the end of what the client may read. With `verified`, another replica takes over from a
-/// damaged one, so the client gets an error after which it tries again.
+/// Reads a log from the requested offset on. `seen` is the end of what the client may read. All bytes that were not just written are verified.
+/// With `verified`, some others are too, and another replica takes over from a damaged one, so the client gets an error after which it tries again.
 fn read_records(
     log: &Log,
     topic: &Topic,
@@ -417,7 +417,9 @@ fn read_records(
         return Ok(read);
     }
     let is_cached = log.is_cached(from, read.bytes);
-    if verified.is_some_and(|verified| verified.take(read.bytes)) {
+    if !read.is_just_written(Instant::now().into_std())
+        || verified.is_some_and(|verified| verified.take(read.bytes))
+    {
         let is_valid = if read.bytes <= INLINE_VERIFY_BYTES && is_cached {
             log.verify(&read)
         } else {

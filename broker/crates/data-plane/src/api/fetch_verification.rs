@@ -1,7 +1,7 @@
-//! Verifies the records of fetches, so that a consumer which meets damage continues with an intact replica.
+//! Decides which of the bytes that were just written a fetch verifies. It always verifies older ones.
 //!
-//! Records go from the page cache to the socket without a copy. Verifying all of them would cost more than sending them, so only as many bytes
-//! are verified as the scrub reads. At a higher rate, a consumer that fetches damaged records again and again is among the verified ones soon.
+//! Records go from the page cache to the socket without a copy. For consumers at the end of a log, verifying all of them would cost more than
+//! sending them, so only as many bytes are verified as the scrub reads.
 
 use std::time::Duration;
 

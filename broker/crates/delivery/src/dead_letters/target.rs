@@ -122,7 +122,7 @@ impl DeliveryContext {
     }
 
     fn append(&self, partition: &Partition, plan: &Plan, letters: &Letters) -> Result<(), Failure> {
-        let now = self.host.now();
+        let now = self.host.clock().bounds().latest;
         if !partition.has_enough_replicas() {
             return Err(unknown("too few replicas are in sync"));
         }

@@ -107,7 +107,10 @@ fn compact_dirtiest(
     failed: &mut Failed,
     stopped: &CancellationToken,
 ) -> bool {
-    let (now, started) = (registry.now(), pace::now());
+    let Some(now) = registry.expiry_time() else {
+        return false;
+    };
+    let started = pace::now();
     let logs = Compactable::all(registry);
     failed
         .0

@@ -1,5 +1,5 @@
-//! Reads all logs slowly to find damage: once after the start, then every `log.scrub.interval.ms`. In a cluster, a segment in which a read has failed is
-//! searched at once, so that another replica takes over.
+//! Reads all logs slowly to find damage: once after the start, then every `log.scrub.interval.ms`. A segment in which a read has failed is
+//! searched at once, so that another replica takes over, or consumers get the records before the damage.
 
 use std::{
     collections::HashMap,

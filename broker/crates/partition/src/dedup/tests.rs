@@ -118,6 +118,7 @@ proptest! {
                 partition: key,
                 window_ms: WINDOW_MS,
                 now,
+earliest: now,
             };
             let index = Arc::new(index);
             let recent = message_ids::open(held.log(), &index, rules).unwrap();

@@ -9,14 +9,14 @@ use kafka_compat::{
         SCHEDULE_ID, SCHEDULE_KEY, SET_ASIDE, applied_id,
     },
 };
-use recurrence::{COUNTED_MAX, Occurrence, Zones};
+use recurrence::{COUNTED_MAX, Missed, Occurrence, Zones};
 use scheduler::TimerEntry;
 use storage::{
     batch::{ATTR_FIRE, ATTR_LOG_APPEND_TIME, BatchHeader, HEADER_LEN, MAGIC_V2, seal_header},
     frame::{CancelAction, HoldEntry},
     log::{CopiedBytes, Frame, SegmentPlace},
     record::{RecordError, RecordRef, put_header},
-    units::{ScheduleId, TimestampMs},
+    units::{DueTime, ScheduleId, TimestampMs},
 };
 
 use crate::held::{
@@ -95,6 +95,8 @@ pub struct FireRules<'a> {
     pub wall: TimestampMs,
     /// The wall time, or the last due time of the frame if that is later.
     pub now: TimestampMs,
+    /// The time up to which the inboxes of the partition are read.
+    pub inbox_read_up_to: DueTime,
     /// How long after its deadline a record is still delivered.
     pub deadline_grace_ms: i64,
     /// Whether the topic uses append times as timestamps.
@@ -163,7 +165,13 @@ impl Fire {
             let recurring = parsed.recurring(rules.zones, due);
             let recurring = recurring.map_err(|why| HoldError::Rule(why.to_string()))?;
             if let Some(((schedule, held), key)) = recurring.zip(key) {
-                let step = schedule.on_due(held, now);
+                // The newest occurrence must be one whose cancel would have arrived from the inbox.
+                let step = match schedule.missed {
+                    Missed::Latest => {
+                        schedule.on_due(held, now.min(rules.inbox_read_up_to.0).max(due))
+                    }
+                    Missed::All | Missed::Skip => schedule.on_due(held, now),
+                };
                 body.keep_headers(&record, true).map_err(damaged)?;
                 if let Some(next) = step.next {
                     self.own

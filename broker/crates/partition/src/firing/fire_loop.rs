@@ -163,7 +163,7 @@ impl FireLoop {
                 return;
             };
             loop {
-                let now = self.clock.wall();
+                let now = self.clock.earliest();
                 let next = self.deadlines.next().unwrap_or(i64::MAX);
                 let wake_at = TimestampMs(next.min(now.0 + SLEEP_MS_MAX));
                 if next > now.0 {
@@ -217,7 +217,7 @@ impl FireLoop {
             return;
         }
         let behind_inbox = self.behind_inbox.values().copied().min();
-        if behind_inbox.is_some_and(|due| due <= self.clock.wall().0) {
+        if behind_inbox.is_some_and(|due| due <= self.clock.earliest().0) {
             return;
         }
         let delivering = self.tracked.values().filter(|t| !t.partition.is_paused());
@@ -261,7 +261,7 @@ impl FireLoop {
                 self.firing.remove(&(partition.key, frame.end.epoch));
                 self.track(partition);
                 if committed {
-                    let now = self.clock.wall();
+                    let now = self.clock.earliest();
                     let teaches = by_disk && partition.is_synced_at_once();
                     if let Some(last) = frame.dues.last().filter(|_| teaches) {
                         let is_shared = partition.is_shared(now);
@@ -294,7 +294,7 @@ impl FireLoop {
             return;
         }
         self.forget(key);
-        let now = self.clock.wall();
+        let now = self.clock.earliest();
         let next = match partition.held().promote_committed(now) {
             Ok(Some(next)) if !partition.inbox_wait().may_fire(next.due) => {
                 if !partition.is_paused() {
@@ -395,7 +395,7 @@ impl FireLoop {
     }
 
     fn fire_due(&mut self) {
-        let now = self.clock.wall();
+        let now = self.clock.earliest();
         let due: Vec<_> = std::iter::from_fn(|| self.deadlines.pop(now.0)).collect();
         if due.is_empty() {
             self.queue.clear();
@@ -481,7 +481,7 @@ impl FireLoop {
 
     /// Tries a partition again after a while.
     fn retry(&mut self, partition: &Arc<Partition>) {
-        self.queue_for_limit(partition, None, self.clock.wall());
+        self.queue_for_limit(partition, None, self.clock.earliest());
         let key = epoch_key(partition);
         if self.retrying.insert(key) {
             self.send_after(RETRY_AFTER, Event::Retry(Arc::clone(partition), key));

@@ -104,7 +104,7 @@ impl ShowLoop {
 
     /// Makes frames visible whose records are due. If a frame is not durable yet, its fire loop waits for it.
     pub(crate) fn turn(&mut self) {
-        let now = self.clock.wall();
+        let now = self.clock.earliest();
         let mut busy: Vec<FiredFrame> = Vec::new();
         while let Some(frame) = self.take_due(now) {
             let partition = &frame.partition;

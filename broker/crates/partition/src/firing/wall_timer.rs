@@ -29,7 +29,10 @@ impl WallTimer {
 
     /// Returns when `clock` shows `at` or a little later, or when the machine's clock was set: the caller must read the clock again.
     pub async fn sleep_until(&mut self, at: TimestampMs, clock: &dyn Clock) {
-        let left_ms = at.0.saturating_sub(clock.wall().0).max(0).unsigned_abs();
+        let left_ms =
+            at.0.saturating_sub(clock.earliest().0)
+                .max(0)
+                .unsigned_abs();
         let at = TimestampMs(at.0.saturating_add(clock.behind_machine_ms()));
         let mut sleep = pin!(tokio::time::sleep(Duration::from_millis(left_ms)));
         if let Some(fd) = &self.0 {

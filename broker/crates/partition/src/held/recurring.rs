@@ -91,7 +91,7 @@ impl HeldRecords {
             let previous = previous.get(&upsert.key).filter(|_| !upsert.begins_anew);
             let readable = previous.and_then(|(readable, _)| readable.as_ref());
             let mut readable = readable.map(|(schedule, held)| (schedule, *held));
-            let schedule = &upsert.schedule;
+            let (schedule, now) = (&upsert.schedule, upsert.sent_ms.map_or(now, TimestampMs));
             if !config.remembers_ended {
                 readable = readable.and_then(|previous| without_history(previous, schedule, now));
             }

@@ -447,7 +447,7 @@ fn open_store(
         let (whose, window, asked, now) = &mut *last;
         if *whose != owner || *asked == 0 {
             (*whose, *window) = (owner, windows.read().get(&owner).copied());
-            (*asked, *now) = (1024, clock.wall().0);
+            (*asked, *now) = (1024, clock.expiry_time().map_or(0, |now| now.0));
         }
         *asked -= 1;
         // The window of a partition that is not open yet is unknown. Its ids are kept.

@@ -68,8 +68,10 @@ pub struct Rules {
     pub partition: PartitionKey,
     /// `chronos.dedup.window.ms`; 0 if the topic keeps no message ids.
     pub window_ms: i64,
-    /// The wall time.
+    /// It is not later than this. No id gets a later time.
     pub now: TimestampMs,
+    /// A time that has passed. Ids expire by it.
+    pub earliest: TimestampMs,
 }
 
 /// Returns the message ids of an open log that are not in the index. Blocks on the disk.
@@ -190,7 +192,7 @@ impl<'a> Replay<'a> {
         let looked_to = log.no_ids_below().unwrap_or(Offset(0));
         let from = self.recent.covered_to.max(looked_to).max(log.first_kept());
         self.removed_forgets_end = log.removed_forgets_end();
-        let since_ms = self.rules.now.0.saturating_sub(self.rules.window_ms);
+        let since_ms = self.rules.earliest.0.saturating_sub(self.rules.window_ms);
         let mut failed = None;
         let mut each = |unit: &ScanItem, appended| {
             if let Walk::Committed(is_stopped) = walk
@@ -332,8 +334,12 @@ impl<'a> Replay<'a> {
         if self.looked_up > MANY_IDS {
             self.index.read_filter();
         }
-        let Rules { now, window_ms, .. } = self.rules;
-        found.retain(|(_, taken)| !taken.is_past(now.0, window_ms));
+        let Rules {
+            earliest,
+            window_ms,
+            ..
+        } = self.rules;
+        found.retain(|(_, taken)| !taken.is_past(earliest.0, window_ms));
         let asked: Vec<(i32, MessageId)> = found.iter().map(|(id, _)| (0, *id)).collect();
         let stored = self.index.stored(self.recent.owner, &asked, 0)?;
         let header = &frame.header;

@@ -8,7 +8,7 @@ use storage::{
     batch::BatchView,
     blocking,
     log::AppendError,
-    units::{Offset, ScheduleId},
+    units::{Offset, ScheduleId, TimestampMs},
 };
 use tokio::time::{Instant, timeout_at};
 
@@ -56,7 +56,12 @@ impl ProducedBatch<'_> {
             let found = if is_first && stored.taken.is_empty() {
                 Some(IdLookup::default())
             } else {
-                partition.look_at(ids.checked(), &stored, producer_id, self.now)
+                partition.look_at(
+                    ids.checked(),
+                    &stored,
+                    producer_id,
+                    TimestampMs(self.rules.arrival.earliest_ms),
+                )
             };
             let Some(found) = found else { continue };
             let is_all = i32::try_from(found.duplicates.len()) == Ok(count);

@@ -59,6 +59,8 @@ pub struct RegistryOptions {
     pub is_member: bool,
     /// The file system.
     pub disk: Arc<dyn Disk>,
+    /// The same disk for the files of timers, of which only some are open.
+    pub timer_disk: Arc<dyn Disk>,
     /// The group commit that all logs share.
     pub syncer: Syncer,
     /// The wall clock.
@@ -361,6 +363,11 @@ impl Registry {
     /// Returns the wall time.
     pub fn now(&self) -> TimestampMs {
         self.options.clock.wall()
+    }
+
+    /// Returns the time by which data expires; `None` while nothing may expire.
+    pub fn expiry_time(&self) -> Option<TimestampMs> {
+        self.options.clock.expiry_time()
     }
 
     /// Returns how far a test has moved the node's clock ahead of that of clients.

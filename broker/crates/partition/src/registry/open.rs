@@ -181,6 +181,15 @@ impl Registry {
                 "a torn tail was cut from the log"
             );
         }
+        let replicas = usize::try_from(key.index)
+            .ok()
+            .and_then(|at| topic.partitions.get(at));
+        if report.cut_bytes > 0 && replicas.is_some_and(|state| state.replicas.len() > 1) {
+            // Other replicas have what this one has lost. If a mark stays, it counts only after a move to one replica.
+            for mark in log.suspicious_cuts() {
+                let _ = o.disk.remove_file(&mark);
+            }
+        }
         if report.cut_damage {
             self.cut_short.lock().insert((key.topic, key.index));
         }
@@ -203,7 +212,7 @@ impl Registry {
         log_end: Offset,
     ) -> Result<(), OpenFailed> {
         let o = &self.options;
-        let timers = StoreOptions::new(dir.join("timers"), Arc::clone(&o.disk));
+        let timers = StoreOptions::new(dir.join("timers"), Arc::clone(&o.timer_disk));
         if o.keys.is_ahead(key, log_end)?
             || TimerStore::is_ahead(&timers, log_end).map_err(RecoveryError::Store)?
         {
@@ -230,9 +239,10 @@ impl Registry {
         let key = *key;
         let o = &self.options;
         let dir = o.data_dir.partition_dir(&topic.name, key.index);
-        let timers = StoreOptions::new(dir.join("timers"), Arc::clone(&o.disk));
+        let timers = StoreOptions::new(dir.join("timers"), Arc::clone(&o.timer_disk));
         let (name, keys) = (Arc::from(topic.name.as_str()), Arc::clone(&o.keys));
         let held = HeldRecords::open(key, name, Arc::clone(log), timers, keys, o.clock.wall())?;
+        let time = o.clock.bounds();
         let rules = message_ids::Rules {
             partition: key,
             // Internal topics have no message ids.
@@ -241,7 +251,8 @@ impl Registry {
             } else {
                 config.dedup_window_ms
             },
-            now: o.clock.wall(),
+            now: time.latest,
+            earliest: time.earliest,
         };
         self.note_dropped_ids(key, log, config)?;
         let recent = message_ids::open(log, &o.dedup, rules)?;

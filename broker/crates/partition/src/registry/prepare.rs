@@ -209,10 +209,12 @@ impl Registry {
         if !has_message_ids(replica) {
             return Ok(());
         }
+        let time = self.options.clock.bounds();
         let rules = message_ids::Rules {
             partition: replica.key,
             window_ms: replica.config.dedup_window_ms,
-            now: self.now(),
+            now: time.latest,
+            earliest: time.earliest,
         };
         message_ids::prepare(&replica.log, &self.options.dedup, rules, is_stopped)
     }
@@ -308,7 +310,7 @@ impl Registry {
     fn timers_of(&self, replica: &Replica) -> StoreOptions {
         let o = &self.options;
         let dir = o.data_dir.partition_dir(&replica.topic, replica.key.index);
-        StoreOptions::new(dir.join("timers"), Arc::clone(&o.disk))
+        StoreOptions::new(dir.join("timers"), Arc::clone(&o.timer_disk))
     }
 
     /// Must be called before the log of a replica loses the units from `to` on, because the new leader lacks them. Removes the schedule keys of

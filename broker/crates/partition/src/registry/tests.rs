@@ -47,6 +47,7 @@ impl Node {
             Arc::clone(&metrics),
         );
         let registry = Registry::new(RegistryOptions {
+            timer_disk: Arc::new(storage::disk::FileCache::new(Arc::new(RealDisk), 2)),
             data_dir: Arc::clone(&self.data_dir),
             node_id: NODE,
             is_member: true,

@@ -3,7 +3,7 @@
 use std::io;
 
 use storage::{
-    log::Needs,
+    log::{Needs, Retained},
     parallel::for_each_parallel,
     units::{Offset, TimestampMs},
 };
@@ -74,22 +74,21 @@ impl Registry {
     pub fn retain(&self, stopped: &CancellationToken, needed: &dyn Fn(&Partition) -> Needs) {
         let _one = self.retaining.lock();
         for (log, topic, partition) in until(stopped, self.logs()) {
-            if let Err(error) = log.remove_old_truncated(self.options.clock.wall().0) {
+            if let Some(now) = self.expiry_time()
+                && let Err(error) = log.remove_old_truncated(now.0)
+            {
                 debug!(%topic, partition, %error, "the bytes of old truncations are still on the disk");
             }
         }
         for partition in until(stopped, self.online()) {
-            let now = self.options.clock.wall();
             let (needed, start) = (needed(&partition), partition.offsets().log_start);
             partition.set_needed(needed);
-            if let Err(error) =
-                (partition.forget_ended(now)).and_then(|()| partition.forget_redirects(now))
-            {
-                warn!(topic = %partition.topic, partition = partition.key.index, %error, "cannot forget ended schedules; the next retention check tries again");
-            }
-            let disk = || self.disk_space();
+            let retained = match self.expiry_time() {
+                Some(now) => self.expire(&partition, now),
+                None => partition.retain_by_size(self.options.clock.earliest().0),
+            };
             // It is interrupted if another node leads the partition by now.
-            if let Err(error) = partition.retain_or_copy_forward(now, Some(&disk))
+            if let Err(error) = retained
                 && error.kind() != io::ErrorKind::Interrupted
             {
                 warn!(topic = %partition.topic, partition = partition.key.index, %error, "retention failed");
@@ -111,6 +110,16 @@ impl Registry {
         if !stopped.is_cancelled() {
             self.sweep_keys();
         }
+    }
+
+    /// Removes all that has expired in a partition.
+    fn expire(&self, partition: &Partition, now: TimestampMs) -> io::Result<Retained> {
+        if let Err(error) =
+            (partition.forget_ended(now)).and_then(|()| partition.forget_redirects(now))
+        {
+            warn!(topic = %partition.topic, partition = partition.key.index, %error, "cannot forget ended schedules; the next retention check tries again");
+        }
+        partition.retain_or_copy_forward(now, Some(&|| self.disk_space()))
     }
 
     /// Removes schedule keys without a held record from the index if there may be many.

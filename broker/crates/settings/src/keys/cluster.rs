@@ -41,7 +41,7 @@ pub(super) const KEYS: [Key; 15] = [
         "cluster.clock.skew.max.ms",
         Kind::Long(1, I64),
         "1000",
-        "How far the clock of a node may be from those of the others, in milliseconds. Beyond that, the node leads only if no other can.",
+        "How far the clock of a node may be from those of the others, in milliseconds. Beyond that, the node uses their time, and leads only if no other can. Of only two clocks, neither counts as right then.",
     ),
     key(
         "cluster.heartbeat.interval.ms",

@@ -92,7 +92,7 @@ pub(super) const KEYS: [Key; 24] = [
         "log.scrub.bytes.per.second",
         Kind::Long(0, I64),
         "20971520",
-        "How fast the node reads its logs to find damaged records, in bytes per second. In a cluster, it verifies as many bytes of fetches. 0 turns both off.",
+        "How fast the node reads its logs to find damaged records, in bytes per second. In a cluster, fetches also verify as many bytes that were just written; they always verify older ones. 0 turns both off.",
     ),
     key(
         "log.scrub.interval.ms",

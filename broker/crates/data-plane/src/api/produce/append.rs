@@ -17,6 +17,7 @@ use kafka_compat::{
 };
 use metadata::{PartitionState, Topic};
 use partition::{AppendedBatch, Partition, ProduceError, ProducedBatch, Slot};
+use scheduler::{Agreement, TimeBounds};
 use settings::TopicConfig;
 use storage::{
     batch::BatchHeader,
@@ -75,7 +76,7 @@ pub fn check(
     batch: bytes::Bytes,
 ) -> Result<Checked, Refusal> {
     let (request, config) = (Request::of_grpc(broker), partition.config());
-    let rules = rules(request, (topic, partition), &config, broker.now());
+    let rules = rules(request, (topic, partition), &config, broker.clock.bounds());
     check_produce(Some(batch), &rules)
 }
 
@@ -197,22 +198,22 @@ async fn append_records(
 ) -> (TimestampMs, Result<AppendedBatch, ProduceError>) {
     let broker = request.broker;
     loop {
-        let now = broker.now();
+        let time = broker.clock.bounds();
         let batch = ProducedBatch {
             registry: &broker.registry,
             partition,
             config,
-            rules: &rules(request, (topic, partition), config, now),
+            rules: &rules(request, (topic, partition), config, time),
             guard,
             acks_all: request.acks == ACKS_ALL,
-            now,
+            now: time.latest,
         };
         if let Some(result) = batch
             .append(records.clone(), request.deadline)
             .await
             .transpose()
         {
-            return (now, result);
+            return (time.latest, result);
         }
     }
 }
@@ -251,9 +252,8 @@ pub(super) async fn led_partition(
 /// Returns whether the batch is right, and the node only cannot append it at this moment.
 fn is_temporary(error: &ProduceError) -> bool {
     match error {
-        ProduceError::Records(_)
-        | ProduceError::Log(AppendError::SequenceGap { .. })
-        | ProduceError::Limit(_) => false,
+        ProduceError::Records(refusal) => refusal.is_retriable(),
+        ProduceError::Log(AppendError::SequenceGap { .. }) | ProduceError::Limit(_) => false,
         ProduceError::Log(error) => error_code::of_append(error).is_retriable(),
         ProduceError::Undecided | ProduceError::TooManyIds => true,
     }
@@ -295,7 +295,7 @@ fn rules(
     request: Request<'_>,
     (topic, partition): (&Topic, &Partition),
     config: &TopicConfig,
-    now: TimestampMs,
+    time: TimeBounds,
 ) -> RecordRules {
     let settings = request.broker.config.get();
     let max_delay_ms = settings.schedule_max_delay_ms;
@@ -305,8 +305,9 @@ fn rules(
     RecordRules {
         produce_version: request.version,
         arrival: Arrival {
-            now_ms: now.0,
-            delay_start_ms: request.broker.wait_start().0,
+            earliest_ms: time.earliest.0,
+            latest_ms: time.latest.0,
+            is_disputed: time.agreement == Agreement::Disputed,
         },
         is_upgraded: request.is_upgraded,
         has_cancel_level: partition.held().has_cancel_level(),
@@ -319,6 +320,7 @@ fn rules(
             zones: config.zones.clone(),
             partition: index.unsigned_abs() as usize,
             partition_count: topic.partitions.len(),
+            pulled_since_ms: partition.inbox_wait().pulled_since_ms(),
             checked: if is_checked(&request.broker.metadata.image(), topic) {
                 CheckedKeys::All
             } else if config.checks_partition {
@@ -333,7 +335,7 @@ fn rules(
         ..config.record_rules(
             &partition.topic,
             index,
-            (now.0, request.broker.clock.moved_ms()),
+            (time.latest.0, request.broker.clock.moved_ms()),
             max_delay_ms,
         )
     }

@@ -10,7 +10,7 @@ use std::{
 };
 
 use kafka_compat::{
-    record_headers::HeaderRules,
+    record_headers::{Arrival, HeaderRules},
     records::{self, Checked, RecordRules, Refusal},
 };
 use metadata::Image;
@@ -168,7 +168,8 @@ fn append_batch(
     new_timestamps: bool,
     context: &JobContext,
 ) -> Result<OffsetAndEpoch, JobError> {
-    let now = context.clock.wall();
+    let time = context.clock.bounds();
+    let now = time.latest;
     let config = partition.config();
     let bytes = republish::batch(&mut batch, producer_id, new_timestamps.then_some(now));
     let max_delay_ms = context.config.get().schedule_max_delay_ms;
@@ -184,6 +185,11 @@ fn append_batch(
                 .unwrap_or_default()
         },
         message_ids: partition.id_hash(),
+        // A job would fail at a refusal, so it continues while clocks disagree. Its records are never early.
+        arrival: Arrival {
+            earliest_ms: time.earliest.0,
+            ..Arrival::at(now.0)
+        },
         ..config.record_rules(
             &partition.topic,
             partition.key.index,

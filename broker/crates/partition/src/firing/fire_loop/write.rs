@@ -124,6 +124,7 @@ impl FireLoop {
             max_records: turn.tokens,
             wall: now,
             now: now.max(last),
+            inbox_read_up_to: partition.inbox_wait().deliverable_up_to(),
             deadline_grace_ms: partition.inbox_wait().deadline_grace_ms(),
             log_append_time: config.log_append_time,
             codec: config.codec,

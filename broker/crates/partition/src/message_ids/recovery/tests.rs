@@ -24,6 +24,7 @@ const RULES: Rules = Rules {
     },
     window_ms: 60_000,
     now: NOW,
+    earliest: NOW,
 };
 
 fn options(dir: &Path) -> LogOptions {
@@ -245,7 +246,16 @@ fn an_id_that_was_taken_again_at_the_end_of_its_window_counts_from_then() {
     let (log, index) = (log_with_ids(dir.path(), 1), stored_index(dir.path()));
     let now = TimestampMs(NOW.0 + RULES.window_ms - 500);
     append_ids(&log, 1, now);
-    let recent = open(&log, &index, Rules { now, ..RULES }).unwrap();
+    let recent = open(
+        &log,
+        &index,
+        Rules {
+            now,
+            earliest: now,
+            ..RULES
+        },
+    )
+    .unwrap();
     let id = index.hash(RULES.partition).of(b"id-0");
     let (seen, _) = recent.seen(id, None, now.0 + 1_000, RULES.window_ms);
     assert!(matches!(seen, Seen::Taken(taken) if taken.offset == Offset(1)));

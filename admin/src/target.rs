@@ -75,6 +75,7 @@ impl Target {
     }
 
     /// Returns the same target, which reads the file of `--command-config` again.
+    #[must_use]
     pub fn unread(&self) -> Self {
         Self::new(self.typed.clone(), self.environment.clone())
     }

@@ -49,6 +49,7 @@ impl Shared {
             () = self.follow_level() => {}
             () = self.metadata.ended() => bail!("the metadata log has failed; the messages above say why"),
         }
+        cluster::measure_clocks(&self.member, &self.metadata).await;
         self.apply_level().await;
         Ok(())
     }

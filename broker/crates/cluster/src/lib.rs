@@ -42,6 +42,7 @@ pub use join::member_file::is_member;
 pub use join::recovery::{Recovery, SurvivingPartitions};
 pub use join::unjoined_nodes::UnjoinedNode;
 pub use join::waiting::WaitReason;
+pub use liveness::heartbeats::measure_clocks;
 pub use liveness::{Excluded, NotServing};
 pub use liveness::{impairment::Impairment, link_report::LinkReport};
 pub use member::ClusterMember;

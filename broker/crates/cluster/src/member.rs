@@ -26,7 +26,6 @@ use crate::{
     clock::ClusterClock,
     control::{ControlRequest, ControlResponse, Heartbeat},
     controller::{Controller, decisions::PartitionId},
-    join::other_members,
     join::{
         awaited_nodes::AwaitedNodes,
         bootstrap::{SeenNodes, Status, registered},
@@ -163,14 +162,6 @@ impl ClusterMember {
     /// Returns the other nodes.
     pub fn peers(&self) -> &Arc<Peers> {
         &self.peers
-    }
-
-    /// Tells the clock which nodes the cluster has.
-    pub(super) fn follow_clocks(&self, metadata: &Metadata) {
-        let others = other_members(&metadata.image(), self.node_id);
-        let is_only_voter = metadata.voting_nodes().into_iter().eq([self.node_id]);
-        self.clock
-            .set_members(others.into_keys().collect(), is_only_voter);
     }
 
     /// Takes in which nodes are alive.

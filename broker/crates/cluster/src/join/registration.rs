@@ -21,7 +21,6 @@ use super::{
 use crate::{
     client_address::ClientAddress,
     control::{ControlRequest, ControlResponse, RegisterNode},
-    liveness::heartbeats,
     member::{ClusterMember, RETRY_AFTER},
 };
 
@@ -46,13 +45,11 @@ impl ClusterMember {
         anyhow!(why)
     }
 
-    /// Registers this start of the node. In a new cluster, waits for its first nodes. The metadata is current when this returns, the clocks are compared, and the node leads nothing.
+    /// Registers this start of the node. In a new cluster, waits for its first nodes. The metadata is current when this returns, and the node leads nothing.
     pub async fn register(&self, client: &ClientAddress) -> anyhow::Result<()> {
         let metadata = self.metadata().map_err(anyhow::Error::msg)?;
         self.register_start(metadata, client).await?;
-        self.wait_for_first_nodes(metadata).await?;
-        heartbeats::measure_clocks(self, metadata).await;
-        Ok(())
+        self.wait_for_first_nodes(metadata).await
     }
 
     async fn register_start(

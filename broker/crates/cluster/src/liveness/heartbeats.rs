@@ -45,7 +45,7 @@ pub(crate) async fn run(
     // Dropping the set ends its tasks.
     let mut tasks = JoinSet::new();
     loop {
-        member.follow_clocks(metadata);
+        follow_clocks(member, metadata);
         let others = {
             let image = images.borrow_and_update();
             member.follow_nodes(&image);
@@ -87,8 +87,8 @@ pub(crate) async fn run(
 
 /// Sends one heartbeat to each other node, and returns when the clocks agree or no further answer comes. A start needs the time before it opens
 /// logs: it removes expired message ids and producers.
-pub(crate) async fn measure_clocks(member: &ClusterMember, metadata: &Metadata) {
-    member.follow_clocks(metadata);
+pub async fn measure_clocks(member: &ClusterMember, metadata: &Metadata) {
+    follow_clocks(member, metadata);
     let Some(payload) = own_heartbeat(member, metadata).and_then(|own| json(&own).ok()) else {
         return;
     };
@@ -106,6 +106,13 @@ pub(crate) async fn measure_clocks(member: &ClusterMember, metadata: &Metadata) 
     };
     let mut calls: FuturesUnordered<_> = others.into_iter().map(measure).collect();
     while member.clock().bounds().agreement != Agreement::Agreed && calls.next().await.is_some() {}
+}
+
+/// Tells the clock which nodes the cluster has.
+fn follow_clocks(member: &ClusterMember, metadata: &Metadata) {
+    let others = other_members(&metadata.image(), member.node_id);
+    let is_only_voter = metadata.voting_nodes().into_iter().eq([member.node_id]);
+    (member.clock()).set_members(others.into_keys().collect(), is_only_voter);
 }
 
 fn own_heartbeat(member: &ClusterMember, metadata: &Metadata) -> Option<Heartbeat> {

@@ -79,7 +79,7 @@
   valueFrom: { secretKeyRef: { name: {{ quote . }}, key: secret-key } }
 {{- end }}
 {{- with .Values.extraEnv }}
-{{- toYaml . | nindent 12 }}
+{{ toYaml . }}
 {{- end }}
 {{- end -}}
 

@@ -4,6 +4,8 @@
 //! only while the program allocates. An idle node allocates nothing, so it would keep the memory of its last busy
 //! second: with a million held records, this was a third of its memory.
 
+mod mapped;
+
 use std::{
     alloc::{GlobalAlloc, Layout},
     cell::Cell,
@@ -40,7 +42,7 @@ const OPTION_ARENA_BLOCK_MAX_KIB: c_int = 45;
 /// its unused part, too. With the defaults, a request of 100 MiB ends a node that uses half of that limit.
 extern "C" fn limit_arenas() {
     mi_option_set_default(OPTION_ARENA_KIB, 64 << 10);
-    mi_option_set_default(OPTION_ARENA_BLOCK_MAX_KIB, 8 << 10);
+    mi_option_set_default(OPTION_ARENA_BLOCK_MAX_KIB, mapped::ABOVE_KIB.into());
 }
 
 /// The constructors of RocksDB allocate before `main`, and would get an arena of 1 GiB.
@@ -63,10 +65,13 @@ fn needs_no_alignment(size: usize, align: usize) -> bool {
 }
 
 #[expect(unsafe_code, reason = "the trait is unsafe")]
-// SAFETY: all blocks come from mimalloc, so each of its functions can free them. The functions without an alignment are
-// only called if every block of that size has the right one.
+// SAFETY: the layout of a block says whether it is mapped. All other blocks come from mimalloc, so each of its functions can free them. The
+// functions without an alignment are only called if every block of that size has the right one.
 unsafe impl GlobalAlloc for Allocator {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
+        if mapped::is_for(layout.size(), layout.align()) {
+            return mapped::alloc_zeroed(layout.size());
+        }
         if needs_no_alignment(layout.size(), layout.align()) {
             return mi_malloc(layout.size()).cast();
         }
@@ -75,6 +80,9 @@ unsafe impl GlobalAlloc for Allocator {
     }
 
     unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
+        if mapped::is_for(layout.size(), layout.align()) {
+            return mapped::alloc_zeroed(layout.size());
+        }
         if needs_no_alignment(layout.size(), layout.align()) {
             return mi_zalloc(layout.size()).cast();
         }
@@ -84,12 +92,25 @@ unsafe impl GlobalAlloc for Allocator {
 
     unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
         // SAFETY: the caller guarantees what this function requires.
-        unsafe { MiMalloc.dealloc(block, layout) }
+        unsafe {
+            if mapped::is_for(layout.size(), layout.align()) {
+                return mapped::dealloc(block, layout.size());
+            }
+            MiMalloc.dealloc(block, layout);
+        }
     }
 
     unsafe fn realloc(&self, block: *mut u8, layout: Layout, size: usize) -> *mut u8 {
         // SAFETY: the caller guarantees what this function requires.
         unsafe {
+            if mapped::is_for(layout.size().max(size), layout.align()) {
+                let moved = self.alloc(Layout::from_size_align_unchecked(size, layout.align()));
+                if !moved.is_null() {
+                    moved.copy_from_nonoverlapping(block, layout.size().min(size));
+                    self.dealloc(block, layout);
+                }
+                return moved;
+            }
             if needs_no_alignment(size, layout.align()) {
                 return mi_realloc(block.cast(), size).cast();
             }
@@ -112,5 +133,28 @@ pub fn return_unused_memory() {
     {
         LAST_COLLECTION.set(Some(pace::now()));
         mi_collect(true);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    #[expect(unsafe_code, reason = "the trait is unsafe")]
+    fn a_block_keeps_its_bytes_while_it_becomes_large_and_small() {
+        let mut layout = Layout::from_size_align(100, 8).unwrap();
+        // SAFETY: each call gets the block and the layout of the one before, and all bytes that are used lie within the block.
+        unsafe {
+            let mut block = Allocator.alloc(layout);
+            block.add(99).write(7);
+            for size in [9 << 20, 20 << 20, (8 << 20) + 1, 8 << 20, 100] {
+                block = Allocator.realloc(block, layout, size);
+                layout = Layout::from_size_align(size, 8).unwrap();
+                assert_eq!(block.add(99).read(), 7);
+                block.add(size - 1).write(7);
+            }
+            Allocator.dealloc(block, layout);
+        }
     }
 }

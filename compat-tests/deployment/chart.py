@@ -96,6 +96,7 @@ def manifests(folder: Path) -> None:
     run("helm", "lint", "--strict", CHART, IMAGE)
     passed("helm lint")
     create_namespace("dry")
+    run("kubectl", "create", "priorityclass", ALL_OPTIONS["priorityClassName"], "--value=1000")
     for kind in ("ServiceMonitor", "PrometheusRule"):
         define_monitoring_kind(kind)
 

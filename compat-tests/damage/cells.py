@@ -248,8 +248,11 @@ OF_METADATA = of_files(
     }
 )
 
-# Files without content, earlier and unfinished versions, deleted segments, the note of a lost index, and those that RocksDB has besides its logs, tables and manifest.
-WITHOUT_CELLS = ["lock", "*.new", "*.spare", "*-before", "*.deleted", "*.initialised", "*.lost", "CURRENT", "IDENTITY", "LOCK", "LOG", "LOG.old.*", "OPTIONS-*"]
+# Files without content, earlier and unfinished versions, deleted segments, notes of earlier damage, and those that RocksDB has besides its logs, tables and manifest.
+WITHOUT_CELLS = [
+    *("lock", "*.new", "*.spare", "*-before", "*.deleted", "*.initialised", "*.lost", "*.suspicious", "unreplayed.bytes"),
+    *("CURRENT", "IDENTITY", "LOCK", "LOG", "LOG.old.*", "OPTIONS-*"),
+]
 
 
 def named(*names: str) -> list[Cell]:

@@ -136,7 +136,8 @@ def manifests(folder: Path) -> None:
     # Helm 3 has only the client-side apply.
     for name, flag in (("chronosdb-server", "--server-side=true"), ("chronosdb-client", "--server-side=false")):
         helm("dry", "install", {}, flag, release=name, chart=extract_earlier_chart(folder))
-        helm("dry", "upgrade", {}, flag, "--reuse-values", release=name)
+        # No kubelet would run the pod that checks the settings.
+        helm("dry", "upgrade", {}, flag, "--reuse-values", "--no-hooks", release=name)
         check((strategy := get("dry", "statefulset", name)["spec"]["updateStrategy"]) == {"type": "OnDelete"}, strategy)
     passed("the objects of the chart of 0.2.0 are upgraded, with server-side and with client-side apply")
 

@@ -511,11 +511,12 @@ fn a_segment_that_ends_before_the_journal_goes_on_is_refused() {
     let mut node = Node::open(&empty_disk(), model.incarnations).unwrap().0;
     model.append(&node, 1, 10).unwrap();
     assert!(node.logs[1].sync_round(0));
+    let path = dir_of(1).join("segments/00000000000000000000.log");
+    let synced = node.disk.bytes(&path).unwrap().len();
     model.append(&node, 1, 10).unwrap();
     node.round().unwrap();
     let acked = node.high_watermarks();
     let disk = node.disk.crash(0);
-    let path = dir_of(1).join("segments/00000000000000000000.log");
     let whole = disk.bytes(&path).unwrap();
     model.check_reopened(
         &Node::open(&disk.synced_copy(), model.incarnations)
@@ -532,7 +533,7 @@ fn a_segment_that_ends_before_the_journal_goes_on_is_refused() {
     let cut = cut.crash(0);
     assert_eq!(Node::open(&cut, model.incarnations).err(), Some(why));
     let kept = cut.bytes(&dir_of(1).join("meta/unreplayed.bytes"));
-    assert_eq!(kept.unwrap().len(), whole.len() - 64);
+    assert_eq!(kept.unwrap(), &whole[synced..]);
 }
 
 /// A topic is deleted and created again while the journal has bytes of the first one, and the node stops while it creates the folder.

@@ -162,13 +162,21 @@ def test_a_worker_that_never_answers_loses_its_stream(cluster: Cluster, name: st
         assert len(stream.deliveries()) < 6
 
 
+def lose_locks(cluster: Cluster, name: str, count: int) -> None:
+    """Lets a worker take records, and crash. Later locks last a minute."""
+    with subscribe(cluster.nodes[2], name, credits=count, maxDeliveries=count) as stream:
+        for _ in range(count):
+            stream.take()
+    assert not cluster.nodes[0].ctl("group", "setup", name, "--lock", "60s").returncode
+    wait_until("the locks expire", lambda: not cluster.nodes[0].rows("group", "records", name, "--state", "running"), WAIT_S, 0.1)
+
+
 @pytest.mark.shares_cluster
 def test_no_record_joins_one_in_its_last_try(cluster: Cluster, name: str) -> None:
-    begin(cluster, name, "60s", ["a", "b"], ["c"])
+    begin(cluster, name, "1s", ["a", "b"], ["c"])
     node = cluster.nodes[2]
+    lose_locks(cluster, name, 3)
     with subscribe(node, name, credits=3) as stream:
-        for delivery in [stream.take() for _ in range(3)]:
-            assert not answer(node, "Nack", delivery)
         for _ in range(3):
             delivery = stream.take()
             assert not answer(node, "Extend", delivery) and len(stream.deliveries()) == stream.taken
@@ -176,12 +184,26 @@ def test_no_record_joins_one_in_its_last_try(cluster: Cluster, name: str) -> Non
 
 
 @pytest.mark.shares_cluster
+def test_last_tries_after_releases_run_together(cluster: Cluster, name: str) -> None:
+    begin(cluster, name, "60s", ["a"] * 8, ["b"] * 8)
+    node = cluster.nodes[2]
+    with subscribe(node, name, credits=16) as stream:
+        for delivery in [stream.take() for _ in range(16)]:
+            assert not answer(node, "Nack", delivery)
+        # One after the other, they would take five seconds each.
+        wait_until("all run", lambda: len(stream.deliveries()) == 32, WAIT_S)
+
+
+@pytest.mark.shares_cluster
 def test_a_last_try_waits_for_the_other_records_of_its_stream(cluster: Cluster, name: str) -> None:
-    begin(cluster, name, "60s", ["a"], ["b"])
+    begin(cluster, name, "3s", ["a"])
     node = cluster.nodes[2]
     with subscribe(node, name, credits=3) as stream:
-        failed, other = stream.take(), stream.take()
-        assert not answer(node, "Nack", failed)
+        failed = stream.take()
+        assert not node.ctl("group", "setup", name, "--lock", "60s").returncode
+        send_all(cluster.bootstrap, name, ["b"], 1, WAIT_S)
+        other = stream.take()
+        wait_until("the first lock expires", lambda: node.rows("group", "records", name, "--state", "ready"), WAIT_S, 0.1)
         assert not answer(node, "Extend", other)
         send_all(cluster.bootstrap, name, ["c"], 2, WAIT_S)
         assert not answer(node, "Extend", other) and len(stream.deliveries()) == 2
@@ -272,10 +294,10 @@ def test_a_lost_response_of_a_leader_is_no_try(cluster: Cluster, name: str) -> N
 
 @pytest.mark.shares_cluster
 def test_a_slow_last_try_does_not_idle_its_stream(cluster: Cluster, name: str) -> None:
-    begin(cluster, name, "60s", ["a"])
+    begin(cluster, name, "1s", ["a"])
     node = cluster.nodes[2]
+    lose_locks(cluster, name, 1)
     with subscribe(node, name, credits=2) as stream:
-        assert not answer(node, "Nack", stream.take())
         last = stream.take()
         send_all(cluster.bootstrap, name, ["b"] * 15, 0, WAIT_S)
         for _ in range(15):

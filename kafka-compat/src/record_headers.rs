@@ -233,6 +233,8 @@ pub struct ChronosHeaders<'a> {
     misspelled: Option<(&'a [u8], &'static str)>,
     /// Whether the record has headers that only the broker may write.
     pub has_reserved: bool,
+    /// Whether the record has [`DEADLINE`] from the record that it is a copy of.
+    pub(crate) has_earlier_deadline: bool,
 }
 
 impl<'a> ChronosHeaders<'a> {
@@ -265,6 +267,8 @@ impl<'a> ChronosHeaders<'a> {
             } else if name == APPLIED.as_bytes() {
                 self.applied = value;
             }
+        } else if name == DEADLINE.as_bytes() {
+            self.has_earlier_deadline = true;
         } else if let Some(at) = aliases.iter().position(|a| a.name.as_bytes() == name) {
             if let Some(value) = value
                 && self.alias.is_none_or(|(best, _)| at <= best)

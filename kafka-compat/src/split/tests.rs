@@ -4,7 +4,7 @@ use super::*;
 use crate::{
     message_ids::MessageIdHash,
     record_headers::{
-        APPLIED, Arrival, CANCEL, DELIVER_AFTER, DELIVER_AT, DELIVER_BY, DELIVER_SPREAD,
+        APPLIED, Arrival, CANCEL, DEADLINE, DELIVER_AFTER, DELIVER_AT, DELIVER_BY, DELIVER_SPREAD,
         HeaderRules, MESSAGE_ID, MISSED, OCCURRENCE_OF, REPEAT, REPEAT_UNTIL, SET_ASIDE,
     },
     records::{
@@ -525,6 +525,7 @@ fn an_overdue_record_keeps_its_time_and_loses_its_other_commands() {
         let checked = check_produce(Some(batch(std::slice::from_ref(&overdue))), &rules).unwrap();
         assert_eq!(checked.held.as_ref().unwrap().keys, ["k"]);
         let stored = visible(&checked).remove(0);
+        assert_eq!(value_of(&stored, DEADLINE).is_some(), has_cancel_level);
         let sent = overdue.iter().map(|(name, _)| *name);
         sent.filter(|name| value_of(&stored, name).is_some())
             .collect()

@@ -6,7 +6,7 @@ use storage::{
 };
 
 use crate::{
-    record_headers::{APPLIED, ChronosHeaders, ONLY_WHILE_HELD},
+    record_headers::{APPLIED, ChronosHeaders, DEADLINE, ONLY_WHILE_HELD},
     records::{RecordRules, Refusal, pack},
 };
 
@@ -69,7 +69,8 @@ impl<'a> VisibleRecords<'a> {
         self.latest = self.latest.max(Some(record.timestamp_delta));
         let shortened = sent.as_delivered().filter(|_| loses_commands);
         let needs_applied = (shortened.as_ref().unwrap_or(sent)).write_applied(&mut self.applied);
-        if !needs_applied && shortened.is_none() {
+        let loses_headers = shortened.is_some() || sent.has_earlier_deadline;
+        if !needs_applied && !loses_headers {
             if let Some(changed) = &mut self.changed {
                 changed.extend_from_slice(record.encoded);
             }
@@ -77,9 +78,11 @@ impl<'a> VisibleRecords<'a> {
         }
         self.leave_out(at);
         self.headers.clear();
-        let mut count = if sent.has_reserved || shortened.is_some() {
+        let mut count = if sent.has_reserved || loses_headers {
             let is_lost = |name: &[u8]| {
-                shortened.is_some() && ONLY_WHILE_HELD.iter().any(|lost| lost.as_bytes() == name)
+                name == DEADLINE.as_bytes()
+                    || shortened.is_some()
+                        && ONLY_WHILE_HELD.iter().any(|lost| lost.as_bytes() == name)
             };
             let keeps = |name: &[u8]| name != APPLIED.as_bytes() && !is_lost(name);
             super::copy_headers(record, keeps, &mut self.headers)?
@@ -88,6 +91,14 @@ impl<'a> VisibleRecords<'a> {
             self.headers.extend_from_slice(headers);
             count
         };
+        if let (Some(_), Ok(Some(deadline))) = (shortened, sent.deadline()) {
+            put_header(
+                &mut self.headers,
+                DEADLINE.as_bytes(),
+                deadline.to_string().as_bytes(),
+            );
+            count += 1;
+        }
         if !self.applied.is_empty() {
             put_header(&mut self.headers, APPLIED.as_bytes(), &self.applied);
             count += 1;

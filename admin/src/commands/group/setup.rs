@@ -58,6 +58,9 @@ pub struct SetupArgs {
     /// Where the group begins in a topic that it has not read yet: earliest, latest, or an age such as 1h
     #[arg(long, value_name = "PLACE", value_parser = offset_reset)]
     pub from: Option<String>,
+    /// Hand out no records of open or aborted transactions
+    #[arg(long)]
+    pub read_committed: bool,
     /// Wait before the second try of a released record, such as 1s; 0s turns the back-off off
     #[arg(long, value_name = "SPAN", value_parser = time::span)]
     pub backoff: Option<Duration>,
@@ -104,6 +107,10 @@ impl SetupArgs {
                 self.per_fetch.map(|n| n.to_string()),
             ),
             (OFFSET_RESET, self.from.clone()),
+            (
+                "share.isolation.level",
+                self.read_committed.then(|| "read_committed".into()),
+            ),
             ("chronos.share.retry.backoff.ms", self.backoff.map(ms)),
             (
                 "chronos.share.retry.backoff.max.ms",

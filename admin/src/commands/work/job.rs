@@ -1,8 +1,8 @@
 //! Runs the command for one record, and answers the delivery.
 
 use std::{
-    collections::HashMap, future::pending, os::unix::process::ExitStatusExt, process::ExitStatus,
-    sync::Arc, time::Duration,
+    future::pending, os::unix::process::ExitStatusExt, process::ExitStatus, sync::Arc,
+    time::Duration,
 };
 
 use anyhow::{Context, ensure};
@@ -11,59 +11,27 @@ use futures::FutureExt;
 use proto::admin::v1 as pb;
 use rustix::process::Signal;
 use tokio::{
-    sync::{Mutex, Notify, oneshot},
+    sync::{Notify, watch},
     time::{Instant, sleep, sleep_until, timeout, timeout_at},
 };
 use tonic::Status;
 
 use super::{
     RETRY_AFTER, SAME_SIGNAL_WITHIN, State, Worker,
-    process::{Running, is_output_closed},
+    process::{Running, deadline, is_output_closed},
+    tries::{Outcome, Try},
     warnings,
 };
-use crate::grpc;
+use crate::{grpc, time::now_ms};
 
 /// `EX_DATAERR` of sysexits.h: the input is wrong.
 const REJECT: i32 = 65;
 const LOST_LOCK: &str = "ended, because the lock is lost";
 
-/// How a command has ended.
-#[derive(Clone, Default)]
-struct Outcome {
-    /// Its exit code, if it has ended by itself.
-    code: Option<i32>,
-    cause: String,
-    last_errors: String,
-}
-
-/// The signals of a try.
-struct Try {
-    lost: Arc<Notify>,
-    ended: oneshot::Receiver<()>,
-}
-
-/// The latest try of each running record, by partition and offset.
-#[derive(Default)]
-pub(super) struct Tries(Mutex<HashMap<(i32, i64), Try>>);
-
-impl Tries {
-    /// Ends the earlier try of a record, and waits for its command. The new delivery proves that it has lost its lock.
-    async fn replace(&self, delivery: &pb::Delivery, new: Try) {
-        let mut all = self.0.lock().await;
-        all.retain(|_, known| Arc::strong_count(&known.lost) > 1);
-        let earlier = all.insert((delivery.partition, delivery.offset), new);
-        drop(all);
-        if let Some(earlier) = earlier {
-            earlier.lost.notify_one();
-            let _dropped = earlier.ended.await;
-        }
-    }
-}
-
 /// One try of a record.
 pub(super) struct Job {
     pub(super) worker: Arc<Worker>,
-    pub(super) delivery: pb::Delivery,
+    pub(super) delivery: Arc<pb::Delivery>,
 }
 
 impl Job {
@@ -98,6 +66,10 @@ impl Job {
                 self.delivery.delivery_count
             )),
         }
+        if ended.is_ok() && self.worker.tries.has_later(&self.delivery).await {
+            // The later delivery has the lock, and answers.
+            return Ok(());
+        }
         let reason = if last_errors.is_empty() {
             cause
         } else {
@@ -124,27 +96,53 @@ impl Job {
         ended.map(drop)
     }
 
-    /// Runs the command until it ends, its time is over, or its lock is `lost`.
+    /// Runs the command, or takes over the one that still runs for an earlier delivery of the record.
     async fn execute(&self, lost: &Arc<Notify>) -> anyhow::Result<Outcome> {
-        let (_running, ended) = oneshot::channel();
-        if self.worker.args.end_on_lost_lock {
-            self.worker
-                .tries
-                .replace(
-                    &self.delivery,
-                    Try {
-                        lost: Arc::clone(lost),
-                        ended,
-                    },
-                )
-                .await;
+        let (ended, outcome) = watch::channel(None);
+        let own = Try {
+            delivery: Arc::clone(&self.delivery),
+            lost: Arc::clone(lost),
+            outcome,
+        };
+        let taken_over = match self.worker.tries.replace(own).await {
+            Some(earlier) => self.take_over(earlier).await,
+            None => None,
+        };
+        let outcome = match taken_over {
+            Some(outcome) => Some(outcome),
+            None => self.run_command(lost).await?,
+        };
+        ended.send_replace(outcome.clone());
+        Ok(outcome.unwrap_or_else(|| Outcome {
+            cause: LOST_LOCK.into(),
+            ..Outcome::default()
+        }))
+    }
+
+    /// Waits for an earlier try. Returns its outcome if that counts for this delivery.
+    async fn take_over(&self, earlier: Try) -> Option<Outcome> {
+        let continues = !self.worker.args.end_on_lost_lock && earlier.is_of(&self.delivery);
+        if continues {
+            self.warn("the record has come again; its running command gets the new lock");
         }
+        // The new delivery proves that the earlier one has lost its lock.
+        earlier.lost.notify_one();
+        earlier.end().await.filter(|_| continues)
+    }
+
+    /// Runs the command until it ends, its time is over, or its lock is `lost`. Returns `None` if the lock is lost before its start.
+    async fn run_command(&self, lost: &Notify) -> anyhow::Result<Option<Outcome>> {
         let _slot = self.worker.slots.acquire().await?;
         if lost.notified().now_or_never().is_some() {
-            return Ok(Outcome {
-                cause: LOST_LOCK.into(),
+            return Ok(None);
+        }
+        if self.worker.args.skip_expired && deadline(&self.delivery).is_some_and(|at| at < now_ms())
+        {
+            self.warn("skipped, because its deadline has passed");
+            return Ok(Some(Outcome {
+                code: Some(0),
                 ..Outcome::default()
-            });
+            }));
         }
         let (mut running, limit) = (
             self.start()?,
@@ -164,11 +162,11 @@ impl Job {
             matches!(code, Some(0 | REJECT)) || !is_output_closed(),
             "the output of the command is closed"
         );
-        Ok(Outcome {
+        Ok(Some(Outcome {
             code,
             cause,
             last_errors: running.last_errors().await,
-        })
+        }))
     }
 
     fn start(&self) -> anyhow::Result<Running> {

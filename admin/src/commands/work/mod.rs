@@ -3,6 +3,7 @@
 mod job;
 mod nodes;
 mod process;
+mod tries;
 mod warnings;
 
 use std::{ffi::OsString, fs, process::ExitCode, sync::Arc, time::Duration};
@@ -35,7 +36,8 @@ const SUBSCRIBE_TIMEOUT: Duration = Duration::from_secs(5);
 const SAME_SIGNAL_WITHIN: Duration = Duration::from_millis(100);
 
 const HELP: &str = "The command gets the value on its standard input, and the variables RECORD_TOPIC, RECORD_PARTITION, RECORD_OFFSET, RECORD_TRY, \
-    RECORD_KEY and RECORD_HEADER_NAME, as in RECORD_HEADER_TRACE_ID for trace-id. Exit code 0 accepts the record, 65 rejects it, and any other releases \
+    RECORD_KEY, RECORD_DEADLINE (chronos-deliver-by in epoch milliseconds) and RECORD_HEADER_NAME, as in RECORD_HEADER_TRACE_ID for trace-id. \
+    Exit code 0 accepts the record, 65 rejects it, and any other releases \
     it. The lock is extended while the command runs. It cannot read from the terminal. After Ctrl-C or SIGTERM, running commands finish; a second \
     signal kills them. With several addresses in --admin, the worker uses any node that answers.";
 
@@ -60,6 +62,9 @@ pub struct WorkArgs {
     /// End a command in the same way when it has lost its lock, because another worker can get its record
     #[arg(long)]
     end_on_lost_lock: bool,
+    /// Accept a record without running the command if its chronos-deliver-by has passed
+    #[arg(long)]
+    skip_expired: bool,
     /// The command and its arguments
     #[arg(last = true, required = true)]
     command: Vec<OsString>,
@@ -81,7 +86,7 @@ struct Worker {
     slots: Semaphore,
     state: watch::Sender<State>,
     delivered: Notify,
-    tries: job::Tries,
+    tries: tries::Tries,
 }
 
 type Jobs = JoinSet<anyhow::Result<()>>;
@@ -104,7 +109,7 @@ async fn work(target: &Target, args: WorkArgs) -> anyhow::Result<ExitCode> {
         args,
         state: watch::Sender::new(State::Running),
         delivered: Notify::new(),
-        tries: job::Tries::default(),
+        tries: tries::Tries::default(),
     });
     let (mut signals, mut jobs) = (StopRequests::new(false)?, Jobs::new());
     let mut hangup = if is_hangup_ignored() {
@@ -206,7 +211,7 @@ impl Worker {
                         jobs.spawn(
                             Job {
                                 worker: Arc::clone(self),
-                                delivery,
+                                delivery: Arc::new(delivery),
                             }
                             .run(),
                         );

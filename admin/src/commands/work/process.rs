@@ -13,6 +13,10 @@ use std::{
 };
 
 use anyhow::{Context, ensure};
+use common::{
+    header_values::time_ms,
+    headers::{DEADLINE, DELIVER_BY},
+};
 use proto::admin::v1 as pb;
 use rustix::{
     event::{PollFd, PollFlags, Timespec, poll},
@@ -100,11 +104,20 @@ fn input_file(value: &[u8]) -> io::Result<File> {
     Ok(file)
 }
 
-/// Sets the variables for the key and the headers. Returns how many of them cannot be passed.
+/// Returns the deadline of a record. One without a delivery time still has its own header.
+pub(super) fn deadline(delivery: &pb::Delivery) -> Option<i64> {
+    let mut headers = delivery.headers.iter();
+    let last = headers.rfind(|header| [DEADLINE, DELIVER_BY].contains(&header.key.as_str()))?;
+    time_ms(last.value.as_deref()?)
+}
+
+/// Sets the variables for the key, the deadline and the headers. Returns how many of them cannot be passed.
 fn set_variables(command: &mut Command, delivery: &pb::Delivery) -> usize {
     // The worker can be the command of another one.
     for (name, _) in env::vars_os().filter(|(name, _)| {
-        name == "RECORD_KEY" || name.as_bytes().starts_with(HEADER_PREFIX.as_bytes())
+        name == "RECORD_KEY"
+            || name == "RECORD_DEADLINE"
+            || name.as_bytes().starts_with(HEADER_PREFIX.as_bytes())
     }) {
         command.env_remove(name);
     }
@@ -113,6 +126,7 @@ fn set_variables(command: &mut Command, delivery: &pb::Delivery) -> usize {
         .as_deref()
         .filter(|key| key.len() <= VARIABLE_BYTES_MAX && !key.contains(&0));
     command.envs(key.map(|key| ("RECORD_KEY", OsStr::from_bytes(key))));
+    command.envs(deadline(delivery).map(|ms| ("RECORD_DEADLINE", ms.to_string())));
     let (mut left_out, mut space) = (
         usize::from(key != delivery.key.as_deref()),
         VARIABLE_BYTES_MAX,

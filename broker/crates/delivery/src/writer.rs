@@ -40,7 +40,10 @@ impl Writer<'_> {
                         .uncommitted()
                         .map(|changes| (changes, window.uncommitted_letters())),
                     window.next_deadline(rules),
-                    window.has_locks() || window.has_dead_letters() || window.has_lone_records(),
+                    window.has_locks()
+                        || window.has_dead_letters()
+                        || window.has_lone_records()
+                        || window.has_unanswered(),
                 )
             })
         {

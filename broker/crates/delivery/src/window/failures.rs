@@ -22,13 +22,41 @@ impl Window {
         if rules.is_last_try(record) {
             self.give_up(offsets, failures, Reason::Exhausted, rules);
         } else if may_wait && rules.config.backoff.first_ms > 0.0 {
-            self.park(offsets, |at| {
-                ParkedRecord::waiting(at, failures, rules.next_try(at, failures))
-            });
+            self.wait(offsets, failures, |at| rules.next_try(at, failures), rules);
         } else if record.is_parked {
-            self.park(offsets, |at| ParkedRecord::waiting(at, failures, rules.due));
+            self.wait(offsets, failures, |_| rules.due, rules);
         } else {
             self.free(offsets, Record { failures, ..record }, rules);
+        }
+    }
+
+    /// Ends a try without an answer. The record may have crashed its worker.
+    pub(super) fn fail_unanswered(&mut self, offsets: Range<i64>, record: Record, rules: &Rules) {
+        let next = Record {
+            failures: record.failures + 1,
+            ..record
+        };
+        if rules.is_last_try(next) {
+            self.unanswered.extend(offsets.clone());
+        }
+        self.fail(offsets, record, rules.config.backoff.on_timeout, rules);
+    }
+
+    /// Parks records until their next tries.
+    fn wait(
+        &mut self,
+        offsets: Range<i64>,
+        failures: i16,
+        due: impl Fn(i64) -> i64,
+        rules: &Rules,
+    ) {
+        self.park(offsets.clone(), |at| {
+            ParkedRecord::waiting(at, failures, due(at))
+        });
+        if self.is_ordered() {
+            for offset in offsets {
+                self.give_way(offset, rules);
+            }
         }
     }
 

@@ -3,6 +3,7 @@
 use std::collections::{BTreeSet, VecDeque};
 
 use foldhash::HashMap;
+use smallvec::SmallVec;
 
 /// The hash of a key. Keys with the same one only wait for each other.
 pub(crate) type KeyHash = u64;
@@ -11,6 +12,8 @@ pub(crate) type KeyHash = u64;
 struct Queue {
     /// The places that are taken.
     taken: usize,
+    /// The unfinished records that have a place.
+    placed: SmallVec<[i64; 2]>,
     /// The records that wait for a place, ascending.
     blocked: VecDeque<i64>,
 }
@@ -36,6 +39,7 @@ impl Keys {
         let queue = self.queues.entry(key).or_default();
         if queue.taken < self.limit {
             queue.taken += 1;
+            queue.placed.push(offset);
             return true;
         }
         let index = queue.blocked.partition_point(|other| *other < offset);
@@ -53,6 +57,28 @@ impl Keys {
             || self.unread.contains(&offset)
     }
 
+    /// Returns the later records with the key of a record that have a place.
+    pub(super) fn placed_behind(&self, offset: i64) -> impl Iterator<Item = i64> {
+        let queue = (self.key_of.get(&offset)).and_then(|key| self.queues.get(key));
+        let placed = queue.into_iter().flat_map(|queue| &queue.placed).copied();
+        placed.filter(move |other| *other > offset)
+    }
+
+    /// Gives the place of a record to an earlier one of its key that is blocked. Returns that one.
+    pub(super) fn pass_to_earlier(&mut self, offset: i64) -> Option<i64> {
+        let queue = self.queues.get_mut(self.key_of.get(&offset)?)?;
+        let earlier = queue
+            .blocked
+            .front()
+            .copied()
+            .filter(|first| *first < offset)?;
+        *queue.placed.iter_mut().find(|placed| **placed == offset)? = earlier;
+        queue.blocked.pop_front();
+        let index = queue.blocked.partition_point(|other| *other < offset);
+        queue.blocked.insert(index, offset);
+        Some(earlier)
+    }
+
     /// Removes a record. Its place stays taken until `version` is committed: a new leader would deliver it again.
     pub(super) fn remove(&mut self, offset: i64, version: u64) {
         if self.unread.remove(&offset) {
@@ -60,9 +86,11 @@ impl Keys {
         } else if let Some(key) = self.key_of.remove(&offset)
             && let Some(queue) = self.queues.get_mut(&key)
         {
-            match queue.blocked.binary_search(&offset) {
-                Ok(index) => drop(queue.blocked.remove(index)),
-                Err(_) => self.left.push_back((version, key)),
+            if let Ok(index) = queue.blocked.binary_search(&offset) {
+                queue.blocked.remove(index);
+            } else {
+                queue.placed.retain(|other| *other != offset);
+                self.left.push_back((version, key));
             }
         }
     }
@@ -78,7 +106,10 @@ impl Keys {
                 continue;
             };
             match queue.blocked.pop_front() {
-                Some(next) => placed.push(next),
+                Some(next) => {
+                    queue.placed.push(next);
+                    placed.push(next);
+                }
                 None if queue.taken > 1 => queue.taken -= 1,
                 None => drop(self.queues.remove(&key)),
             }

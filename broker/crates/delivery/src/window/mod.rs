@@ -21,7 +21,10 @@ mod subscriptions;
 #[cfg(test)]
 mod tests;
 
-use std::{collections::BTreeMap, ops::Range};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Range,
+};
 
 use coordinators::group::Refused;
 use kafka_compat::protocol::error::ResponseError as Kafka;
@@ -58,7 +61,7 @@ pub struct Budget {
     pub range_len: i64,
     /// Whether a record was acquired.
     pub is_used: bool,
-    /// Whether a subscription works on other records, so that it gets no last try.
+    /// Whether a subscription works on other records, so that it gets none that must run alone.
     pub is_busy: bool,
     /// The only record that may be acquired.
     pub suspect: Option<(PartitionKey, i64)>,
@@ -87,6 +90,8 @@ pub(crate) struct Window {
     full_of_key: Option<String>,
     /// The records that come one at a time, because a member has closed without answering them.
     alone: BTreeMap<i64, closing::Lone>,
+    /// The records whose try before the last one has ended without an answer. A subscription runs their last tries alone.
+    unanswered: BTreeSet<i64>,
     /// The dead letters that are redriven with a version that is not committed.
     redriven: Vec<(u64, LetterPosition)>,
     /// The dead letters that may be on their way.
@@ -140,6 +145,7 @@ impl Window {
             ahead: Vec::new(),
             full_of_key,
             alone: BTreeMap::new(),
+            unanswered: BTreeSet::new(),
             redriven: Vec::new(),
             counts: Counts::default(),
             expired: Vec::new(),
@@ -311,6 +317,7 @@ impl Window {
         while budget.records > 0
             && let Some((mut offsets, record)) = self.first_free(from..batch.end)
         {
+            let must_wait = budget.is_busy && self.runs_alone(offsets.start, record, rules);
             let next_alone = self.alone.range(offsets.clone()).next().map(|(at, _)| *at);
             let lone = self.alone.get_mut(&offsets.start);
             offsets.end = next_alone.map_or(offsets.end, |at| at.max(offsets.start + 1));
@@ -326,7 +333,7 @@ impl Window {
                 .or(lone.is_some().then_some(1))
             {
                 budget.records = 0;
-                if budget.is_used || (budget.is_busy && rules.is_last_try(record)) {
+                if budget.is_used || must_wait {
                     break;
                 }
                 offsets.end = offsets.end.min(offsets.start + max);
@@ -407,7 +414,7 @@ impl Window {
     pub(crate) fn expire(&mut self, rules: &Rules) {
         for (offsets, record) in self.runs.expired(rules.now) {
             self.count_expired(offsets.clone(), record);
-            self.fail(offsets, record, rules.config.backoff.on_timeout, rules);
+            self.fail_unanswered(offsets, record, rules);
         }
     }
 
@@ -426,7 +433,7 @@ impl Window {
     ) {
         for (offsets, record) in self.records_locked_by(span, holder) {
             if has_failed {
-                self.fail(offsets, record, rules.config.backoff.on_timeout, rules);
+                self.fail_unanswered(offsets, record, rules);
             } else {
                 self.free(offsets, record, rules);
             }
@@ -451,6 +458,8 @@ impl Window {
             for offset in offsets {
                 if self.keys.blocks(offset) {
                     self.block(offset, record.failures, rules);
+                } else {
+                    self.give_way(offset, rules);
                 }
             }
         }
@@ -459,8 +468,9 @@ impl Window {
     /// Forgets what only matters for further tries of records.
     fn end_tries(&mut self, offsets: Range<i64>) {
         self.version += 1;
-        if self.is_ordered() || self.has_lone_records() {
+        if self.is_ordered() || self.has_lone_records() || self.has_unanswered() {
             for offset in offsets {
+                self.unanswered.remove(&offset);
                 self.alone.remove(&offset);
                 self.keys.remove(offset, self.version);
             }

@@ -139,13 +139,36 @@ impl Window {
                 .next()
                 .filter(|(at, _)| *at == offset)
                 .and_then(|(_, key)| key);
-            if key.is_none_or(|key| self.keys.add(offset, key)) {
-                self.unblock(offset);
-            } else if let Some(record) = self.runs.get(offset)
-                && matches!(record.lock, Lock::Free { .. })
-            {
-                self.block(offset, record.failures, rules);
+            if key.is_some_and(|key| !self.keys.add(offset, key)) {
+                let later = self.keys.placed_behind(offset);
+                if let Some(waiting) = later.filter(|at| !self.is_acquired(*at)).max() {
+                    self.give_way(waiting, rules);
+                }
             }
+            self.follow_place(offset, rules);
+        }
+    }
+
+    fn is_acquired(&self, offset: i64) -> bool {
+        (self.runs.get(offset)).is_some_and(|record| matches!(record.lock, Lock::Acquired { .. }))
+    }
+
+    /// Lets a record that does not run give its place to an earlier one of its key. Only a redriven record can be earlier.
+    pub(super) fn give_way(&mut self, offset: i64, rules: &Rules) {
+        if let Some(earlier) = self.keys.pass_to_earlier(offset) {
+            self.follow_place(offset, rules);
+            self.follow_place(earlier, rules);
+        }
+    }
+
+    /// Offers a record that has a place, and parks a free one that has none.
+    fn follow_place(&mut self, offset: i64, rules: &Rules) {
+        if !self.keys.blocks(offset) {
+            self.unblock(offset);
+        } else if let Some(record) = self.runs.get(offset)
+            && matches!(record.lock, Lock::Free { .. })
+        {
+            self.block(offset, record.failures, rules);
         }
     }
 

@@ -64,17 +64,27 @@ impl Window {
         )
     }
 
-    /// Returns whether a subscription has a record in its last try.
+    /// Returns whether a subscription has a last try that must run alone.
     pub(crate) fn has_last_try(&self, member: u64, rules: &Rules) -> bool {
-        self.runs
-            .within(ALL)
-            .any(|(_, record)| subscription_of(record) == Some(member) && rules.is_last_try(record))
+        self.runs.within(ALL).any(|(offsets, record)| {
+            subscription_of(record) == Some(member) && self.runs_alone(offsets.start, record, rules)
+        })
     }
 
-    /// Returns whether the next record to acquire is in its last try.
+    /// Returns whether the next record to acquire is a last try that must run alone.
     pub(crate) fn offers_last_try(&self, rules: &Rules) -> bool {
         let next = self.first_free(ALL);
-        next.is_some_and(|(_, record)| rules.is_last_try(record))
+        next.is_some_and(|(offsets, record)| self.runs_alone(offsets.start, record, rules))
+    }
+
+    /// Returns whether a last try must run alone. That is not stored, so the window must stay until the next worker starts.
+    pub(crate) fn has_unanswered(&self) -> bool {
+        !self.unanswered.is_empty()
+    }
+
+    /// Returns whether a try could use up the tries of other records. A release proves that the worker has survived the try before.
+    pub(super) fn runs_alone(&self, offset: i64, record: Record, rules: &Rules) -> bool {
+        rules.is_last_try(record) && self.unanswered.contains(&offset)
     }
 
     pub(super) fn count_expired(&mut self, offsets: Range<i64>, record: Record) {

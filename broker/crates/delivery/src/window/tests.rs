@@ -257,3 +257,72 @@ fn blocked_records_are_parked_only_when_a_member_finds_none() {
         (vec![(2..3, 0)], 9)
     );
 }
+
+#[test]
+fn a_busy_subscription_gets_a_last_try_unless_the_try_before_had_no_answer() {
+    let mut rules = rules(0);
+    rules.config.delivery_limit = 2;
+    let mut window = at(0);
+    window.observe(0..2, &[0..2], &rules);
+    window.acquire((0..2, false), A, &mut budget(9), &rules);
+    window
+        .acknowledge(A, &[(0..1, Ack::Release)], &rules)
+        .unwrap();
+    rules.now = LOCK_MS.into();
+    window.expire(&rules);
+    window.on_commit(window.version);
+    for (is_busy, expected) in [
+        (true, vec![(0..1, 2)]),
+        (true, vec![]),
+        (false, vec![(1..2, 2)]),
+    ] {
+        let mut budget = Budget {
+            is_busy,
+            ..budget(9)
+        };
+        assert_eq!(
+            window.acquire((0..2, false), A, &mut budget, &rules),
+            expected
+        );
+    }
+}
+
+#[test]
+fn a_redriven_record_goes_before_a_later_one_of_its_key_that_does_not_run() {
+    let keys = BatchKeys {
+        span: 0..2,
+        records: vec![(0, Some(7)), (1, Some(7))],
+    };
+    let next = |window: &mut Window, now| {
+        window.learn(&keys, false, &parking(now));
+        window.on_commit(window.version);
+        window.offer_due(&parking(now));
+        window.acquire((0..2, false), A, &mut budget(9), &parking(now))
+    };
+    let answer = |window: &mut Window, offset, ack| {
+        window
+            .acknowledge(A, &[(offset..offset + 1, ack)], &parking(0))
+            .unwrap();
+    };
+    for runs_at_redrive in [false, true] {
+        let mut window = at(0);
+        window.set_key_limit(1);
+        assert_eq!(next(&mut window, 0), [(0..1, 1)]);
+        answer(&mut window, 0, Ack::Accept);
+        assert_eq!(next(&mut window, 0), [(1..2, 1)]);
+        if !runs_at_redrive {
+            answer(&mut window, 1, Ack::Release);
+        }
+        assert_eq!(
+            window.redrive(0, Source::Log, None, &parking(0)),
+            RedriveOutcome::Done
+        );
+        if runs_at_redrive {
+            assert_eq!(next(&mut window, 0), []);
+            answer(&mut window, 1, Ack::Release);
+        }
+        assert_eq!(next(&mut window, 9), [(0..1, 1)]);
+        answer(&mut window, 0, Ack::Accept);
+        assert_eq!(next(&mut window, 9), [(1..2, 2)]);
+    }
+}

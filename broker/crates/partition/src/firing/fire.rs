@@ -4,9 +4,9 @@ use bytes::Bytes;
 use kafka_compat::{
     compress::{self, Codec},
     record_headers::{
-        APPLIED, CREATED_AT, ChronosHeaders, DELIVER_AFTER, DELIVER_AT, DELIVER_BY, DELIVER_SPREAD,
-        DUE_AT, MESSAGE_ID, MISSED, OCCURRENCE_AT, OCCURRENCE_OF, PREFIX, REPEAT, REPEAT_STATE,
-        SCHEDULE_ID, SCHEDULE_KEY, SET_ASIDE, applied_id,
+        APPLIED, CREATED_AT, ChronosHeaders, DEADLINE, DELIVER_AFTER, DELIVER_AT, DELIVER_BY,
+        DELIVER_SPREAD, DUE_AT, MESSAGE_ID, MISSED, OCCURRENCE_AT, OCCURRENCE_OF, PREFIX, REPEAT,
+        REPEAT_STATE, SCHEDULE_ID, SCHEDULE_KEY, SET_ASIDE, applied_id,
     },
 };
 use recurrence::{COUNTED_MAX, Missed, Occurrence, Zones};
@@ -191,10 +191,14 @@ impl Fire {
                 self.searches += step.missed.min(COUNTED_MAX);
                 is_delivered = step.delivered.is_some();
                 is_last = step.next.is_none() && ended.is_none();
-            } else if matches!(parsed.deadline(), Ok(Some(deadline)) if deadline < expires_before) {
-                self.own.expire(entry);
-                self.expired += 1;
-                is_delivered = false;
+            } else if let Ok(Some(deadline)) = parsed.deadline() {
+                is_delivered = deadline >= expires_before;
+                if is_delivered {
+                    body.add_number(DEADLINE, deadline);
+                } else {
+                    self.own.expire(entry);
+                    self.expired += 1;
+                }
             }
         }
         if let Some(key) = key.filter(|_| is_last) {
@@ -372,6 +376,7 @@ pub(crate) fn is_dropped(name: &[u8], is_occurrence: bool) -> bool {
         && (is_one_of(name, &DROPPED)
             || matches!(name.strip_prefix(REPEAT.as_bytes()), Some([] | [b'-', ..]))
             || is_occurrence && is_one_of(name, &DROPPED_OF_OCCURRENCE))
+        || name == DEADLINE.as_bytes()
 }
 
 fn is_one_of(name: &[u8], names: &[&str]) -> bool {

@@ -333,6 +333,13 @@ groups:
         annotations:
           summary: "the forward job {{ $labels.forward_job }} waits: records do not reach the other cluster"
           description: "`chronosctl forward status` shows why. Nothing is lost while the records are kept. docs/troubleshooting.md#chronosforwardwaits"
+      - alert: ChronosJobDeadLetters
+        expr: max without (instance) (chronos_job_dead_letters) > 0
+        for: 1m
+        labels: { severity: page }
+        annotations:
+          summary: "the {{ $labels.direction }} job {{ $labels.job_id }} has {{ $value }} open dead letters: these records have not arrived"
+          description: "Fix the cause, and run `chronosctl {{ $labels.direction }} redrive {{ $labels.job_id }}`. docs/troubleshooting.md#chronosjobdeadletters"
       # At the limit, records are removed although the other cluster does not have them.
       - alert: ChronosForwardLosesRecords
         expr: chronos_forward_lag_seconds > ignoring (forward_job) group_left () 0.8 * (chronos_forward_retention_seconds > 0)

@@ -915,6 +915,27 @@ tests:
             exp_annotations:
               summary: "the pull job later waits: reminders and cancels do not act"
               description: "`chronosctl pull status` shows why. docs/troubleshooting.md#chronospullwaits"
+  # ChronosJobDeadLetters fires once for a cluster, also if the controller changes, and ends with a redrive.
+  - interval: 1m
+    input_series:
+      - series: 'chronos_job_dead_letters{instance="n1:9644",direction="forward",job_id="orders.back"}'
+        values: "0x2 3 0x9"
+      - series: 'chronos_job_dead_letters{instance="n2:9644",direction="forward",job_id="orders.back"}'
+        values: "0x3 3x2 0x6"
+    alert_rule_test:
+      - eval_time: 3m
+        alertname: ChronosJobDeadLetters
+        exp_alerts: []
+      - eval_time: 4m
+        alertname: ChronosJobDeadLetters
+        exp_alerts:
+          - exp_labels: { severity: "page", direction: "forward", job_id: "orders.back" }
+            exp_annotations:
+              summary: "the forward job orders.back has 3 open dead letters: these records have not arrived"
+              description: "Fix the cause, and run `chronosctl forward redrive orders.back`. docs/troubleshooting.md#chronosjobdeadletters"
+      - eval_time: 8m
+        alertname: ChronosJobDeadLetters
+        exp_alerts: []
   # ChronosPullLags fires after two minutes.
   - interval: 1m
     input_series:

@@ -44,6 +44,13 @@ fn put_bytes(out: &mut Vec<u8>, bytes: Option<&[u8]>) {
 }
 
 impl Batch {
+    /// Returns the batch of one record.
+    pub(crate) fn of(record: &Record<'_>) -> Bytes {
+        let mut batch = Self::default();
+        batch.push(record, 0);
+        batch.finish()
+    }
+
     /// Adds a record, unless the batch has others and would become too large.
     pub(crate) fn push(&mut self, record: &Record<'_>, bytes_max: usize) -> bool {
         let (first, highest) = self.times.unwrap_or((record.timestamp, record.timestamp));

@@ -15,8 +15,16 @@ pub const SCHEDULER_EPOCH: &str = "scheduler-epoch";
 pub const SCHEDULER_TARGET_TOPIC: &str = "scheduler-target-topic";
 /// The key that the etf1 scheduler gives to the delivered record.
 pub const SCHEDULER_TARGET_KEY: &str = "scheduler-target-key";
+/// The key of a schedule, in a record that the etf1 scheduler has delivered.
+pub const SCHEDULER_KEY: &str = "scheduler-key";
+/// The topic of that schedule.
+pub const SCHEDULER_TOPIC: &str = "scheduler-topic";
+/// The timestamp of that schedule, in seconds.
+pub const SCHEDULER_TIMESTAMP: &str = "scheduler-timestamp";
 /// The topic of the target to which `chronosctl forward` writes the record.
 pub const TARGET_TOPIC: &str = "chronos-target-topic";
+/// The headers that say where a forwarded record goes.
+pub const ROUTING: [&str; 3] = [TARGET_TOPIC, SCHEDULER_TARGET_TOPIC, SCHEDULER_TARGET_KEY];
 
 /// The name and the value of a header.
 pub type Header<'a> = (&'a [u8], Option<&'a [u8]>);
@@ -24,20 +32,12 @@ pub type Header<'a> = (&'a [u8], Option<&'a [u8]>);
 /// Returns the headers for the forwarded copy of a record. Those that have routed it act once: a consumer that copies them into a delayed record would
 /// get that record back.
 pub fn for_target(record: &BorrowedMessage<'_>) -> Option<OwnedHeaders> {
-    for_copy(
-        record,
-        &[TARGET_TOPIC, SCHEDULER_TARGET_TOPIC, SCHEDULER_TARGET_KEY],
-    )
-}
-
-/// Returns the headers for a dead letter, which still says where the record should go.
-pub fn for_dead_letter(record: &BorrowedMessage<'_>) -> Option<OwnedHeaders> {
-    for_copy(record, &[])
+    for_copy(record, &ROUTING)
 }
 
 /// Returns the headers of a record without `lost`. One that was not held can have a spread, a deadline and a schedule key, by which another ChronosDB
 /// would delay, drop or refuse the copy.
-fn for_copy(record: &BorrowedMessage<'_>, lost: &[&str]) -> Option<OwnedHeaders> {
+pub fn for_copy(record: &BorrowedMessage<'_>, lost: &[&str]) -> Option<OwnedHeaders> {
     let is_kept = |(name, _): &Header<'_>| {
         let mut all_lost = ONLY_WHILE_HELD.iter().chain(lost);
         !all_lost.any(|lost| lost.as_bytes() == *name)
@@ -87,6 +87,12 @@ pub fn of<'a>(record: &'a BorrowedMessage<'_>) -> Option<impl Iterator<Item = He
             })
         }
     }))
+}
+
+/// Returns the last value of a header.
+pub fn value<'a>(record: &'a BorrowedMessage<'_>, name: &str) -> Option<&'a [u8]> {
+    let found = of(record)?.filter(|(other, _)| *other == name.as_bytes());
+    found.last()?.1
 }
 
 /// Returns the leader epoch in which a record was appended.

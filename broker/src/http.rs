@@ -159,6 +159,7 @@ fn job_facts(status: &JobStatus) -> ForwardJobFacts {
         behind: status.behind,
         lag: status.lag.unwrap_or_default(),
         problems: status.problems().count(),
+        open_dead_letters: status.open_dead_letters(),
         retained_bytes: status.retained_bytes,
     }
 }

@@ -28,6 +28,7 @@ COVERS = {
     "DiskNearlyFull": "DISK_LOW",
     "ForwardWaits": "FORWARD_JOB_WAITS",
     "HeldRecordsOverdue": "OVERDUE",
+    "JobDeadLetters": "JOB_DEAD_LETTERS",
     "LogDamaged": "DAMAGED",
     "PartitionLeaderless": "PARTITION_OFFLINE",
     "PartitionOffline": "PARTITION_OFFLINE",

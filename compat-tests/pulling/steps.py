@@ -4,10 +4,13 @@ from __future__ import annotations
 
 import json
 import os
+import shutil
 import subprocess
 from collections import Counter
 from pathlib import Path
 from typing import Any, Self
+
+from confluent_kafka.admin import ScramCredentialInfo, ScramMechanism, UserScramCredentialUpsertion
 
 from backups.steps import ctl
 from harness.addresses import free_port
@@ -16,6 +19,18 @@ from harness.environment import COMPAT_TESTS, chronosctl
 from harness.needs import need_kafka
 from harness.node import Node
 from harness.waiting import WAIT_S, wait_until
+
+# A second listener with logins, which end after two seconds.
+WITH_LOGINS = (
+    "listeners=PLAINTEXT://{plain},CONTROLLER://{controller},SASL_PLAINTEXT://{secured}", "advertised.listeners=PLAINTEXT://{plain},SASL_PLAINTEXT://{secured}",
+    "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,SASL_PLAINTEXT:SASL_PLAINTEXT", "sasl.enabled.mechanisms=SCRAM-SHA-512",
+    "listener.name.sasl_plaintext.scram-sha-512.sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required;", "connections.max.reauth.ms=2000",
+)
+
+
+def login(password: Path) -> list[str]:
+    """Returns the options of a job for that listener."""
+    return [f"-c{setting}" for setting in ("security.protocol=SASL_PLAINTEXT", "sasl.mechanism=SCRAM-SHA-512", "sasl.username=shop", f"sasl.password=file:{password}")]
 
 
 class Kafka:
@@ -30,9 +45,20 @@ class Kafka:
         quick = ["num.partitions=1", "broker.session.timeout.ms=6000", "broker.heartbeat.interval.ms=300"]
         self.command = [COMPAT_TESTS / "peers/kafka-peer", "start", self.folder, str(port), "512m", *quick, *own]
 
-    def broker(self, node_id: int) -> Kafka:
+    def broker(self, node_id: int, *settings: str) -> Kafka:
         """Returns a further broker. All need the same variable CLUSTER_ID."""
-        return Kafka(self.folder / str(node_id), "process.roles=broker", f"node.id={node_id}", f"controller.quorum.voters=1@{self.controller}", "listeners=PLAINTEXT://{plain}")
+        role = "process.roles=broker", f"node.id={node_id}", f"controller.quorum.voters=1@{self.controller}", "listeners=PLAINTEXT://{plain}"
+        return Kafka(self.folder / str(node_id), *role, *settings)
+
+    def set_password(self, password: str) -> None:
+        """Gives the user of `login` a password."""
+        user, client = UserScramCredentialUpsertion("shop", ScramCredentialInfo(ScramMechanism.SCRAM_SHA_512, 4096), password.encode()), admin(self.address)
+        client.alter_user_scram_credentials([user])["shop"].result(WAIT_S)
+
+    def erase(self) -> None:
+        """Kills the broker, and deletes its data."""
+        self.kill()
+        shutil.rmtree(self.folder / "data")
 
     def start(self) -> None:
         with (self.folder / "log").open("ab") as log:

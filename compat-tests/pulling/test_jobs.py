@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 from confluent_kafka import TopicPartition
-from confluent_kafka.admin import NewPartitions, NewTopic, ScramCredentialInfo, ScramMechanism, UserScramCredentialUpsertion
+from confluent_kafka.admin import NewPartitions, NewTopic
 
 from backups.steps import ctl, new_node, values
 from harness.clients import admin, create_topic, header, producer, read_all
@@ -306,8 +306,7 @@ def test_a_job_of_the_settings_logs_in_and_waits_at_a_limit(scratch: Path) -> No
             job = Job(node, kafka.address, "t")
             job.waits_for("invalid credentials")
             job.send({"a": {}, "first": LATER, "second": LATER, "b": {}})
-            user = UserScramCredentialUpsertion("shop", ScramCredentialInfo(ScramMechanism.SCRAM_SHA_512, 4096), b"a long sesame")
-            job.admin.alter_user_scram_credentials([user])["shop"].result(WAIT_S)
+            kafka.set_password("a long sesame")
             job.waits_for("waits at offset 2")
             job.send({"c": {}})
             job.expect("a")

@@ -14,7 +14,7 @@ const SECRET: [&str; 9] = [
 ];
 
 /// Settings that cannot be set, and why: the worker's guarantees depend on them, or only Java's clients have them.
-const REFUSED: [(&str, &str); 12] = [
+const REFUSED: [(&str, &str); 11] = [
     ("bootstrap.servers", "use --to"),
     ("metadata.broker.list", "use --to"),
     ("transactional.id", "use --job"),
@@ -35,7 +35,6 @@ const REFUSED: [(&str, &str); 12] = [
         "isolation.level",
         "the worker always uses read_committed; remove the setting",
     ),
-    ("partitioner", "the worker uses that of Java's clients"),
     (
         "sasl.jaas.config",
         "only Java's clients have it; set sasl.username, and sasl.password=file:PATH",
@@ -49,6 +48,9 @@ const REFUSED: [(&str, &str); 12] = [
         "only Java's clients have it; set ssl.ca.location to a PEM file",
     ),
 ];
+
+/// The setting with which the key decides about the partition of each forwarded record.
+pub const PARTITIONER: &str = "partitioner";
 
 /// Stands for a value that the node neither stores nor shows. A worker refuses to run with it.
 pub const HIDDEN: &str = "…";

@@ -9,13 +9,13 @@ use anyhow::{Context, bail, ensure};
 use base64::{Engine, prelude::BASE64_STANDARD};
 use security::{properties, scram::Hash, secret::Secret};
 
-use super::File;
+use super::{File, password::Password};
 
 const TOKEN_FILE: &str = "sasl.oauthbearer.token.file";
 const MECHANISMS: &str = "SCRAM-SHA-256, SCRAM-SHA-512, PLAIN or OAUTHBEARER";
 
 /// The credentials of a SASL mechanism.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug)]
 pub enum Login {
     /// A user and a password.
     Password {
@@ -24,7 +24,7 @@ pub enum Login {
         /// The user.
         user: String,
         /// The password.
-        password: Secret,
+        password: Password,
     },
     /// A file with a bearer token. It is read for each login, so that another program can renew the token.
     Token(PathBuf),
@@ -57,10 +57,11 @@ impl Login {
                 format!("the {option} is missing; set sasl.{option}, or sasl.jaas.config")
             })
         };
+        let (user, password) = (take("username")?, Secret::new(take("password")?));
         Ok(Self::Password {
             scram,
-            user: take("username")?,
-            password: Secret::new(take("password")?),
+            password: Password::new(file.path.clone(), user.clone(), password),
+            user,
         })
     }
 
@@ -102,7 +103,8 @@ impl Login {
                     !user.contains(':'),
                     "gRPC and HTTP cannot log in a user whose name has a colon; use another user"
                 );
-                let pair = BASE64_STANDARD.encode(format!("{user}:{}", password.expose()));
+                let pair =
+                    BASE64_STANDARD.encode(format!("{user}:{}", password.current().expose()));
                 Ok(format!("Basic {pair}"))
             }
             Self::Token(path) => Ok(format!("Bearer {}", read_token(path)?)),

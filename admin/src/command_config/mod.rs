@@ -5,6 +5,7 @@
 
 mod certificates;
 mod login;
+mod password;
 #[cfg(test)]
 mod tests;
 
@@ -79,11 +80,30 @@ impl Default for CommandConfig {
 
 /// The settings of a file that are not taken yet.
 struct File {
-    folder: PathBuf,
+    path: PathBuf,
     properties: Properties,
 }
 
 impl File {
+    fn read(path: &Path) -> anyhow::Result<Self> {
+        let mut bytes = Vec::new();
+        fs::File::open(path)?
+            .take(BYTES_MAX + 1)
+            .read_to_end(&mut bytes)?;
+        ensure!(
+            bytes.len() as u64 <= BYTES_MAX,
+            "the file is too large for a properties file"
+        );
+        Self::parse(path, &bytes)
+    }
+
+    fn parse(path: &Path, bytes: &[u8]) -> anyhow::Result<Self> {
+        Ok(Self {
+            path: path.to_owned(),
+            properties: properties::parse(bytes)?,
+        })
+    }
+
     /// Removes the first of these settings that has a value, and returns the value.
     fn take(&mut self, names: &[&str]) -> Option<String> {
         let mut values = names
@@ -99,7 +119,7 @@ impl File {
 
     /// Finds a relative path in the current folder, as Kafka's tools do, or else in the folder of this file.
     fn resolve(&self, path: &str) -> PathBuf {
-        let beside = self.folder.join(path);
+        let beside = self.path.parent().unwrap_or(&self.path).join(path);
         if !Path::new(path).exists() && beside.exists() {
             beside
         } else {
@@ -122,25 +142,11 @@ impl File {
 impl CommandConfig {
     /// Reads and checks a file.
     pub fn read(path: &Path) -> anyhow::Result<Self> {
-        let read = || {
-            let mut bytes = Vec::new();
-            fs::File::open(path)?
-                .take(BYTES_MAX + 1)
-                .read_to_end(&mut bytes)?;
-            ensure!(
-                bytes.len() as u64 <= BYTES_MAX,
-                "the file is too large for a properties file"
-            );
-            Self::parse(path, &bytes)
-        };
-        read().with_context(|| format!("cannot use --command-config {}", path.display()))
+        let config = File::read(path).and_then(Self::of);
+        config.with_context(|| format!("cannot use --command-config {}", path.display()))
     }
 
-    fn parse(path: &Path, bytes: &[u8]) -> anyhow::Result<Self> {
-        let mut file = File {
-            folder: path.parent().unwrap_or(path).to_owned(),
-            properties: properties::parse(bytes)?,
-        };
+    fn of(mut file: File) -> anyhow::Result<Self> {
         let protocol = file.take_protocol(PROTOCOL)?;
         let admin_protocol = file.take_protocol(ADMIN_PROTOCOL)?;
         if let (None, None, Some(setting)) =
@@ -155,7 +161,7 @@ impl CommandConfig {
         let has_tls = protocol.has_tls() || admin_protocol.has_tls();
         let has_sasl = protocol.has_sasl() || admin_protocol.has_sasl();
         Ok(Self {
-            path: Some(path.to_owned()),
+            path: Some(file.path.clone()),
             protocol,
             admin_protocol,
             certificates: has_tls.then(|| Certificates::take(&mut file)).transpose()?,
@@ -236,7 +242,7 @@ impl CommandConfig {
         if let Login::Password { user, password, .. } = login {
             config
                 .set("sasl.username", user)
-                .set("sasl.password", password.expose());
+                .set("sasl.password", password.current().expose());
         }
     }
 }

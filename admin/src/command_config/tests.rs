@@ -5,13 +5,13 @@ use super::*;
 const SCRAM: &str = "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=SCRAM-SHA-512\n";
 
 fn parse(bytes: impl AsRef<[u8]>) -> anyhow::Result<CommandConfig> {
-    CommandConfig::parse(Path::new("client.properties"), bytes.as_ref())
+    File::parse(Path::new("client.properties"), bytes.as_ref()).and_then(CommandConfig::of)
 }
 
 fn password(bytes: impl AsRef<[u8]>) -> String {
     match parse(bytes).unwrap().login {
         Some(Login::Password { user, password, .. }) if user == "app" => {
-            password.expose().to_owned()
+            password.current().expose().to_owned()
         }
         other => panic!("{other:?}"),
     }

@@ -25,7 +25,7 @@ consume | topic partition from from-beginning limit follow contains field | from
 group list | state | |
 group describe | groups offsets members state | | g
 group seek | group to to-time shift topic partitions dry-run | shift+to shift+to-time to+to-time | g --to 1
-group setup | group topic per-key per-fetch from backoff max-backoff multiplier jitter tries lock dead-letter-topic set reset | | g
+group setup | group topic per-key per-fetch from read-committed backoff max-backoff multiplier jitter tries lock dead-letter-topic set reset | | g
 group pause | group | | g
 group resume | group | | g
 group records | group state limit | | g
@@ -35,7 +35,7 @@ dlq list | topic group open limit | | t
 dlq show | topic position | | t 0:0
 dlq redrive | topic positions all group again | all+positions | t --all
 dlq purge | topic redriven yes | | t
-work | topic group jobs count timeout end-on-lost-lock command | | t --group g -- true
+work | topic group jobs count timeout end-on-lost-lock skip-expired command | | t --group g -- true
 txn list | state older-than | |
 txn describe | ids | | x
 txn abort | topic partition start-offset producer-id producer-epoch coordinator-epoch | producer-id+start-offset | -t t -p 0 --start-offset 1
@@ -58,12 +58,16 @@ forward start | topics to job prefix all-records config dead-letter-topic at-lea
 forward status | job | |
 forward pause | job | |
 forward resume | job | |
+forward seek | job to | | --to earliest
+forward redrive | job discard | |
 forward stop | job | |
 forward run | topics to job prefix all-records config dead-letter-topic at-least-once progress-file until-input-ends | | t --to ADDRESS
-pull start | inbox from into back start overdue key-is-schedule-key wait-for-inbox job config replace external-worker | | t --from ADDRESS
+pull start | inbox from into back prefix dead-letter-topic at-least-once start overdue key-is-schedule-key scheduler-headers wait-for-inbox job config replace external-worker | | t --from ADDRESS
 pull status | job | |
 pull pause | job | |
 pull resume | job accept-duplicates skip-lost | |
+pull seek | job to | | --to earliest
+pull redrive | job discard | |
 pull stop | job | |
 pull run | job until-input-ends | | --job j
 kubernetes update | stateful_set | | -

@@ -16,6 +16,8 @@ pub(super) struct Batch {
     /// The partition and the offset of the first record.
     pub(super) first: (TopicPartition, i64),
     records: usize,
+    /// The number of those that are dead letters.
+    pub(super) dead_letters: usize,
     bytes: usize,
     since: Instant,
 }
@@ -26,6 +28,7 @@ impl Batch {
         Self {
             first,
             records: 1,
+            dead_letters: 0,
             bytes,
             since: now,
         }
@@ -62,6 +65,10 @@ impl BatchLimit {
     /// Returns the limit after the target refused a transaction of this many records.
     pub(super) fn after_refusal(records: usize) -> Self {
         Self((records / 2).max(1))
+    }
+
+    pub(super) fn records(self) -> usize {
+        self.0
     }
 
     /// Returns the limit after a commit.

@@ -18,6 +18,10 @@ pub(super) enum Failure {
     Throttled,
     /// Another producer has the same transactional id, or the target has ended a transaction that took too long.
     Fenced,
+    /// The target refuses the login. A worker that has been logged in waits until its file has the new secret.
+    Login(String),
+    /// The node does not answer.
+    Source(String),
     /// The worker cannot go on.
     Final(String),
 }
@@ -25,26 +29,35 @@ pub(super) enum Failure {
 /// The cause of [`Failure::Refused`] for a large record.
 pub(super) const TOO_LARGE: &str = "the record is larger than the topic's max.message.bytes allows; raise it, or compress records with -c compression.type=gzip";
 
+/// The causes that are faults of a topic, and not of a record.
+const NO_TOPIC: &str = "the target has no such topic, and does not create it; create it";
+const NOT_ALLOWED: &str = "the target's user may not write to the topic; allow WRITE and DESCRIBE";
+/// The cause for a timestamp outside `message.timestamp.before.max.ms` or `message.timestamp.after.max.ms`.
+pub(super) const WRONG_TIMESTAMP: &str =
+    "the target refuses the timestamp of the record; check the clocks";
+
+/// Returns whether a refusal has nothing to do with the record.
+pub(super) fn is_of_topic(cause: &str) -> bool {
+    cause.ends_with(NO_TOPIC) || cause.ends_with(NOT_ALLOWED)
+}
+
 /// Returns the sentence for an error code, with what to do about it.
 pub(super) fn explain(code: Code) -> String {
     let text = match code {
         Code::MessageSizeTooLarge | Code::MessageBatchTooLarge | Code::InvalidMessageSize => {
             TOO_LARGE
         }
-        Code::UnknownTopicOrPartition | Code::UnknownTopic | Code::UnknownPartition => {
-            "the target has no such topic, and does not create it; create it"
-        }
-        Code::TopicAuthorizationFailed => {
-            "the target's user may not write to the topic; allow WRITE and DESCRIBE"
-        }
+        Code::UnknownTopicOrPartition | Code::UnknownTopic | Code::UnknownPartition => NO_TOPIC,
+        Code::TopicAuthorizationFailed => NOT_ALLOWED,
+        Code::InvalidTimestamp => WRONG_TIMESTAMP,
         Code::InvalidRecord => {
             "the target does not accept the record; a compacted topic needs keys"
         }
         Code::TransactionalIdAuthorizationFailed | Code::ClusterAuthorizationFailed => {
-            "the target's user may not write in transactions; allow WRITE and DESCRIBE for the transactional id, or forward with --at-least-once --progress-file FILE"
+            "the target's user may not write in transactions; allow WRITE and DESCRIBE for the transactional id, or forward with --at-least-once"
         }
         Code::UnsupportedFeature | Code::UnsupportedVersion => {
-            "the target does not support transactions; forward with --at-least-once --progress-file FILE"
+            "the target does not support transactions; forward with --at-least-once"
         }
         other => return other.to_string(),
     };
@@ -63,6 +76,19 @@ pub(super) const fn is_fenced(code: Code) -> bool {
 }
 
 impl Failure {
+    /// Returns the cause for a message.
+    pub(super) fn cause(&self) -> &str {
+        match self {
+            Self::Refused(why)
+            | Self::Interrupted(why)
+            | Self::Login(why)
+            | Self::Source(why)
+            | Self::Final(why) => why,
+            Self::Throttled => THROTTLED,
+            Self::Fenced => "the target has ended a transaction that took too long",
+        }
+    }
+
     /// Classifies an error of the producer. `delivery` is the reason why a record was not written, if one was not.
     pub(super) fn new(error: &KafkaError, delivery: Option<Code>) -> Self {
         let code = error.rdkafka_error_code().unwrap_or(Code::Unknown);
@@ -90,28 +116,32 @@ impl Failure {
 /// The cause of [`Failure::Throttled`].
 pub(super) const THROTTLED: &str =
     "it throttles the worker, or one of its policies forbids a record (POLICY_VIOLATION)";
-/// After this time, the target does not throttle: it refuses a record.
-const THROTTLING_MAX: Duration = Duration::from_mins(5);
-/// Throttling has ended after this time without a further answer of this kind. Refused records are tried again more often.
-const THROTTLING_GAP: Duration = Duration::from_mins(2);
+/// After this time, a fault that mostly passes counts as the refusal of each record.
+const FAULT_MAX: Duration = Duration::from_mins(5);
+/// A fault has ended after this time without a further answer of its kind. Refused records are tried again more often.
+const FAULT_GAP: Duration = Duration::from_mins(2);
 
-/// The first and the last time of the target's throttling.
+/// The first and the last time of a fault that mostly passes: throttling, or a missing topic.
 #[derive(Debug, Default)]
-pub(super) struct Throttling(Option<(Instant, Instant)>);
+pub(super) struct Fault(Option<(Instant, Instant)>);
 
-impl Throttling {
-    /// Turns throttling that does not end into the refusal of a record.
-    pub(super) fn classify(&mut self, failure: Failure, now: Instant) -> Failure {
-        if !matches!(failure, Failure::Throttled) {
-            return failure;
-        }
-        let running = self.0.filter(|(_, last)| now - *last < THROTTLING_GAP);
+impl Fault {
+    /// Notes that the fault occurs. Returns whether it has lasted too long.
+    pub(super) fn has_lasted(&mut self, now: Instant) -> bool {
+        let running = self.0.filter(|(_, last)| now - *last < FAULT_GAP);
         let first = running.map_or(now, |(first, _)| first);
         self.0 = Some((first, now));
-        if now - first < THROTTLING_MAX {
-            return failure;
+        now - first >= FAULT_MAX
+    }
+
+    /// Turns throttling that does not end into the refusal of a record.
+    pub(super) fn classify(&mut self, failure: Failure, now: Instant) -> Failure {
+        match failure {
+            Failure::Throttled if self.has_lasted(now) => {
+                Failure::Refused(explain(Code::PolicyViolation))
+            }
+            other => other,
         }
-        Failure::Refused(explain(Code::PolicyViolation))
     }
 }
 
@@ -121,7 +151,7 @@ mod tests {
 
     #[test]
     fn a_policy_violation_refuses_a_record_only_after_minutes() {
-        let (mut throttling, start) = (Throttling::default(), Instant::now());
+        let (mut throttling, start) = (Fault::default(), Instant::now());
         let refusals = [0, 1, 2, 3, 4, 5, 6, 9].map(|minute| {
             let failure = Failure::new(&KafkaError::MessageProduction(Code::PolicyViolation), None);
             matches!(

@@ -32,6 +32,8 @@ pub(super) struct Partition {
     is_earlier_epoch_checked: bool,
     /// Whether the last forwarded record is read again, to compare its timestamp.
     reads_last: bool,
+    /// The start of the log at the last check.
+    first: i64,
     /// The next offset as the node knew it at the last check.
     of_node: Option<i64>,
     /// The record that the target refused.
@@ -167,6 +169,7 @@ impl Partitions {
         } = bounds;
         let partition = self.all.get_mut(place)?;
         partition.state = State::Read;
+        partition.first = first;
         partition.checked_epoch = partition.checked_epoch.max(epoch_end.current_epoch);
         let Progress {
             next_offset: next,
@@ -190,6 +193,8 @@ impl Partitions {
         let is_replaced = stored.is_some_and(|stored| stored.topic_id != partition.next.topic_id);
         // A restored node has its progress of that time, and may have delivered records since its start.
         let restored = of_node.filter(|_| next > end || (is_replaced && next == 0));
+        // Without that progress, any record of the log can be new.
+        let restored = restored.or((next > end).then_some(first));
         let wanted = truncated.or(restored).unwrap_or(next);
         let start = wanted.min(end).max(first);
         if start == next && truncated.is_none() {
@@ -206,7 +211,8 @@ impl Partitions {
             ))
         } else if next > end {
             Some(format!(
-                "the target has the records up to offset {next}, but the partition ends at {end}: was an older copy of the node's data restored? Its records are forwarded from offset {start} on"
+                "the target has the records up to offset {next}, but the partition ends at {end}: was an older copy of the node's data restored? {}",
+                forwarded_again(start, end, of_node)
             ))
         } else {
             (next > 0).then(|| {
@@ -215,8 +221,8 @@ impl Partitions {
         }
     }
 
-    /// Compares a record with the last forwarded one, if it has that offset. If they differ, goes back to the progress that the node knows, and
-    /// returns a sentence.
+    /// Compares a record with the last forwarded one, if it has that offset. If they differ, goes back to the progress that the node knows, or
+    /// else to the start of the log, and returns a sentence.
     pub(super) fn compare_last(
         &mut self,
         place: &TopicPartition,
@@ -232,18 +238,19 @@ impl Partitions {
         {
             return None;
         }
-        let start = partition.of_node.map_or(next, |known| known.min(next));
+        let start = partition.of_node.unwrap_or(partition.first).min(next);
         partition.move_to(start, None);
         Some(format!(
-            "the log lacks the record that was forwarded from offset {offset}: was an older copy of the node's data restored? Its records are forwarded from offset {start} on"
+            "the log lacks the record that was forwarded from offset {offset}: was an older copy of the node's data restored? {}",
+            forwarded_again(start, next, partition.of_node)
         ))
     }
 
-    /// Returns the offset of the last forwarded record, if it has not been read again yet, and the node knows only an earlier progress.
+    /// Returns the offset of the last forwarded record, if it has not been read again yet, and the node does not know this progress.
     pub(super) fn unconfirmed_last(&self, place: &TopicPartition) -> Option<i64> {
         let partition = self.all.get(place)?;
         let next = partition.next.next_offset;
-        (partition.reads_last && partition.of_node? < next).then(|| next - 1)
+        (partition.reads_last && partition.of_node < Some(next)).then(|| next - 1)
     }
 
     /// Gives up all comparisons of last records, because a record cannot be read. A damaged one that is forwarded must not stop its partition.
@@ -261,7 +268,7 @@ impl Partitions {
     /// Returns the progress that the node may learn. Until the last record is compared, it must keep its own: the job may have to go back there.
     pub(super) fn confirmed(&self, place: &TopicPartition) -> Option<Progress> {
         let partition = self.all.get(place)?;
-        (!partition.reads_last || partition.of_node.is_none()).then_some(partition.committed)
+        (!partition.reads_last).then_some(partition.committed)
     }
 
     /// Returns whether a record is the first one of a leader whose log is not checked. Its log may lack forwarded records, and have others at
@@ -345,6 +352,13 @@ impl Partitions {
         }
     }
 
+    /// Forgets the refusal of a record that is sent in another form.
+    pub(super) fn forget_refusal(&mut self, place: &TopicPartition) {
+        if let Some(partition) = self.all.get_mut(place) {
+            partition.refused = None;
+        }
+    }
+
     /// Stops reading a partition until [`Self::resume`].
     pub(super) fn wait(&mut self, place: &TopicPartition) {
         if let Some(partition) = self.all.get_mut(place) {
@@ -393,6 +407,18 @@ impl Partitions {
     }
 }
 
+/// Returns the sentence for a partition that goes back to `start`. The target may have records of the offsets up to `end`.
+fn forwarded_again(start: i64, end: i64, of_node: Option<i64>) -> String {
+    let text = format!("Its records are forwarded from offset {start} on");
+    match of_node {
+        Some(_) => text,
+        None => format!(
+            "{text}, because the node has no progress of the job; up to {} records may repeat",
+            end - start
+        ),
+    }
+}
+
 impl Partition {
     /// Continues at an offset that new records have. This progress must replace that of the target, even if there is no record yet.
     fn move_to(&mut self, offset: i64, leader_epoch: Option<i32>) {
@@ -410,6 +436,7 @@ impl Partition {
             checked_epoch: NO_EPOCH,
             is_earlier_epoch_checked: false,
             reads_last: false,
+            first: 0,
             of_node: None,
             next,
             committed: next,

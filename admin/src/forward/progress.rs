@@ -6,6 +6,7 @@ use anyhow::ensure;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
+use super::ledger::Ledger;
 pub(super) use crate::job::progress::Progress;
 use crate::wire::TopicPartition;
 
@@ -23,6 +24,7 @@ pub(super) struct Owner {
 pub(super) struct Stored {
     pub(super) partitions: HashMap<TopicPartition, Progress>,
     pub(super) owner: Option<Uuid>,
+    pub(super) ledger: Ledger,
 }
 
 /// A job: it has its own progress, and one worker at a time.
@@ -64,6 +66,11 @@ impl Job {
     /// Returns the key of the job's owner.
     pub(super) fn owner_key(&self) -> String {
         format!("{}/{}", self.cluster, self.name)
+    }
+
+    /// Returns the key of the job's ledger. Release 0.3.0 ignores it.
+    pub(super) fn ledger_key(&self) -> String {
+        format!("{}/ledger", self.owner_key())
     }
 
     /// Returns the key of a partition's progress.
@@ -112,6 +119,8 @@ impl Stored {
     pub(super) fn apply(&mut self, job: &Job, key: &str, value: &[u8]) -> serde_json::Result<()> {
         if key == job.owner_key() {
             self.owner = Some(serde_json::from_slice::<Owner>(value)?.worker);
+        } else if key == job.ledger_key() {
+            self.ledger = serde_json::from_slice(value)?;
         } else if let Some(place) = job.place(key) {
             self.partitions
                 .insert(place, serde_json::from_slice(value)?);
@@ -171,7 +180,7 @@ mod tests {
         for (is_exact, expected) in [(true, [5, 9, 7]), (false, [7, 9, 7])] {
             let mut stored = Stored {
                 partitions: [at(0, 5), at(1, 9)].into(),
-                owner: None,
+                ..Stored::default()
             };
             let added = stored.complete(vec![at(0, 7), at(1, 7), at(2, 7)], is_exact);
             assert_eq!(added.len(), if is_exact { 1 } else { 2 });

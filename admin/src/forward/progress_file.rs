@@ -58,7 +58,7 @@ impl ProgressFile {
         let partitions = entries.filter_map(|(key, progress)| Some((job.place(key)?, *progress)));
         Stored {
             partitions: partitions.collect(),
-            owner: None,
+            ..Stored::default()
         }
     }
 

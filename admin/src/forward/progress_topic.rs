@@ -40,19 +40,26 @@ fn options() -> AdminOptions {
         .operation_timeout(Some(REQUEST_TIMEOUT))
 }
 
-/// Warns if the topic is not compacted. Says nothing if the user may not describe its settings.
-fn check_cleanup_policy(admin: &Admin, runtime: &Handle) {
+/// Returns the `cleanup.policy` of a topic; `None` if the user may not describe its settings, or the target does not answer.
+pub(super) fn cleanup_policy(
+    config: &ClientConfig,
+    topic: &str,
+    runtime: &Handle,
+) -> Option<String> {
+    let admin: Admin = config.create().ok()?;
     let described =
-        runtime.block_on(admin.describe_configs([&ResourceSpecifier::Topic(TOPIC)], &options()));
-    for topic in described.into_iter().flatten().flatten() {
-        let policy = topic
-            .get("cleanup.policy")
-            .and_then(|entry| entry.value.as_deref());
-        if let Some(policy) = policy.filter(|policy| policy.contains("delete")) {
-            output::warn(&format!(
-                "the topic {TOPIC} of the target has cleanup.policy={policy}, so it loses the progress, and records can be forwarded twice; set cleanup.policy=compact"
-            ));
-        }
+        runtime.block_on(admin.describe_configs([&ResourceSpecifier::Topic(topic)], &options()));
+    let settings = described.ok()?.pop()?.ok()?;
+    settings.get("cleanup.policy")?.value.clone()
+}
+
+/// Warns if the topic is not compacted.
+fn check_cleanup_policy(config: &ClientConfig, runtime: &Handle) {
+    let policy = cleanup_policy(config, TOPIC, runtime);
+    if let Some(policy) = policy.filter(|policy| policy.contains("delete")) {
+        output::warn(&format!(
+            "the topic {TOPIC} of the target has cleanup.policy={policy}, so it loses the progress, and records can be forwarded twice; set cleanup.policy=compact"
+        ));
     }
 }
 
@@ -70,7 +77,7 @@ pub(super) fn create(config: &ClientConfig, runtime: &Handle) -> Result<(), Fail
         .fetch_metadata(None, REQUEST_TIMEOUT)
         .map_err(interrupted)?;
     if exists(&metadata) {
-        check_cleanup_policy(&admin, runtime);
+        check_cleanup_policy(config, runtime);
         return Ok(());
     }
     let create = |replicas| {
@@ -184,7 +191,8 @@ fn read_all(
     Err(KafkaError::MessageConsumption(Code::OperationTimedOut))
 }
 
-fn reader(config: &ClientConfig, isolation: &str) -> KafkaResult<BaseConsumer<Events>> {
+/// Returns a consumer of the target that reports the ends of partitions.
+pub(super) fn reader(config: &ClientConfig, isolation: &str) -> KafkaResult<BaseConsumer<Events>> {
     config
         .clone()
         .set("group.id", "chronosctl-forward")

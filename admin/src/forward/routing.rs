@@ -20,6 +20,8 @@ pub struct Routing {
     pub prefix: String,
     /// Whether ordinary records are forwarded, too, and not only those with a delivery time.
     pub all_records: bool,
+    /// Whether the user has chosen a partitioner, so that the key always decides.
+    pub has_partitioner: bool,
 }
 
 /// The decision for a record.
@@ -37,6 +39,16 @@ impl Routing {
     /// Returns the topic for records that name none.
     pub(super) fn topic(&self, source: &str) -> String {
         format!("{}{source}", self.prefix)
+    }
+
+    /// Returns the partition for a record of this partition: the same one if both topics have as many partitions. Otherwise, the key decides.
+    pub(super) fn partition(
+        &self,
+        source: i32,
+        source_count: usize,
+        target_count: usize,
+    ) -> Option<i32> {
+        (source_count == target_count && !self.has_partitioner).then_some(source)
     }
 
     /// Decides where a record goes. `default` is the topic for records that name none.
@@ -94,6 +106,11 @@ pub(super) fn was_pulled_from<'a>(
     })
 }
 
+/// Returns why a record that was pulled from a topic is not written there.
+pub(super) fn circle_cause(topic: &str) -> String {
+    format!("it was pulled from the topic {topic}, and would circle")
+}
+
 /// Fails if a topic of the target has a name that cannot work. The names of source topics may be patterns with `*`.
 pub fn check_names(
     topics: &[String],
@@ -134,11 +151,6 @@ fn check_topic(name: &str) -> Result<(), String> {
     }
 }
 
-/// Returns the partition for a record of this partition: the same one if both topics have as many partitions. Otherwise, the key decides.
-pub(super) fn partition(source: i32, source_count: usize, target_count: usize) -> Option<i32> {
-    (source_count == target_count).then_some(source)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -173,6 +185,7 @@ mod tests {
         let routing = Routing {
             prefix: "p.".into(),
             all_records: true,
+            has_partitioner: false,
         };
         let topic = routing.topic("t");
         assert_eq!(topic, "p.t");
@@ -207,7 +220,10 @@ mod tests {
 
     #[test]
     fn partitions_are_kept_where_both_topics_have_as_many() {
-        assert_eq!(partition(2, 4, 4), Some(2));
-        assert_eq!(partition(2, 4, 3), None);
+        let mut routing = Routing::default();
+        assert_eq!(routing.partition(2, 4, 4), Some(2));
+        assert_eq!(routing.partition(2, 4, 3), None);
+        routing.has_partitioner = true;
+        assert_eq!(routing.partition(2, 4, 4), None);
     }
 }

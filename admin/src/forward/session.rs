@@ -1,5 +1,6 @@
 //! Reads records from the node and writes them to the target, until the outcome of a transaction is unknown.
 
+mod refusals;
 mod source_changes;
 
 use std::{collections::BTreeMap, rc::Rc, time::Duration};
@@ -12,9 +13,8 @@ use tokio::time::Instant;
 
 use super::{
     batch::{Batch, BatchLimit},
-    dead_letter,
-    failure::{Failure, TOO_LARGE},
-    partitions::{Partitions, Refusal},
+    failure::{Failure, WRONG_TIMESTAMP},
+    partitions::Partitions,
     progress::Stored,
     routing::{self, Route},
     source::{self, Catalog},
@@ -24,6 +24,7 @@ use super::{
 use crate::{
     kafka::Reader,
     record_headers,
+    time::now_ms,
     wire::{TopicInfo, TopicPartition},
 };
 
@@ -49,6 +50,7 @@ struct Destination<'a> {
     value: Option<&'a [u8]>,
     /// `None` for the current time.
     timestamp: Option<i64>,
+    is_dead_letter: bool,
 }
 
 /// A session.
@@ -87,7 +89,7 @@ impl<'w, 'a> Session<'w, 'a> {
         }
     }
 
-    /// Forwards records until a stop is requested.
+    /// Forwards records until a stop or a seek is requested.
     pub(super) fn run(mut self) -> Result<(), Failure> {
         self.partitions.inherited = std::mem::take(&mut self.worker.refusals);
         let result = self.forward_until_stopped();
@@ -99,7 +101,7 @@ impl<'w, 'a> Session<'w, 'a> {
         let mut reader = self.new_reader()?;
         self.worker.target_outage.end();
         self.worker.status().start();
-        while !self.worker.stop.is_requested() {
+        while !self.worker.stop.is_requested() && self.worker.seek().is_none() {
             let is_due = |at: Instant| at.elapsed() >= REFRESH_EVERY;
             if self.batch.is_none() && self.refreshed_at.is_none_or(is_due) {
                 self.refresh()?;
@@ -209,11 +211,6 @@ impl<'w, 'a> Session<'w, 'a> {
     /// Sends a record where it belongs.
     fn route(&mut self, record: &BorrowedMessage<'_>, origin: &Origin) -> Result<(), Failure> {
         let place = &origin.place;
-        let offset = record.offset();
-        if let Some(refusal) = self.partitions.refusal(place, offset) {
-            let cause = refusal.cause.clone();
-            return self.refuse(record, place, &cause);
-        }
         let routing = &self.worker.settings.routing;
         let Some(headers) = record_headers::of(record) else {
             return self.refuse(
@@ -228,33 +225,68 @@ impl<'w, 'a> Session<'w, 'a> {
                 Ok(())
             }
             Route::Refuse(cause) => self.refuse(record, place, &cause),
-            Route::To(topic, _) if self.would_circle(record, topic) => self.refuse(
-                record,
-                place,
-                &format!("it was pulled from the topic {topic}, and would circle"),
-            ),
-            Route::To(topic, key) => match self.partition_count(topic) {
-                Ok(count) => {
-                    let source_count = self.topics.get(&place.topic);
-                    let source_count = source_count.map_or(0, |topic| topic.partitions);
-                    let partition = routing::partition(place.partition, source_count, count);
-                    let destination = Destination {
-                        topic,
-                        // The key of the record decided its partition in the node.
-                        partition: partition.filter(|_| key.is_none()),
-                        key: key.or(record.key()),
-                        value: record.payload(),
-                        timestamp: record.timestamp().to_millis(),
-                    };
-                    let headers = record_headers::for_target(record);
-                    self.send(record, place, destination, headers)
-                }
-                Err(Failure::Refused(cause)) => {
-                    self.refuse(record, place, &format!("topic {topic}: {cause}"))
-                }
-                Err(failure) => Err(failure),
-            },
+            Route::To(topic, _) if self.would_circle(record, topic) => {
+                self.refuse(record, place, &routing::circle_cause(topic))
+            }
+            Route::To(topic, key) => self.send_to(record, (origin, topic), key),
         }
+    }
+
+    /// Sends a record to a topic, unless that has refused it. With a `key`, the record gets that one.
+    fn send_to(
+        &mut self,
+        record: &BorrowedMessage<'_>,
+        (origin, topic): (&Origin, &str),
+        key: Option<&[u8]>,
+    ) -> Result<(), Failure> {
+        let (place, offset) = (&origin.place, record.offset());
+        let own_time = record.timestamp().to_millis();
+        if let Some(cause) =
+            (self.partitions.refusal(place, offset)).map(|refusal| refusal.cause.clone())
+        {
+            let distance_ms = own_time.map_or(0, |own| own.abs_diff(now_ms()));
+            if cause != WRONG_TIMESTAMP
+                || !self
+                    .worker
+                    .timestamps
+                    .on_refusal(topic, (place, offset), distance_ms)
+            {
+                return self.on_refusal(record, (origin, topic), &cause);
+            }
+            output::warn(&format!(
+                "the topic {topic} refuses a timestamp that is {distance_ms} ms from now; such records get the current time"
+            ));
+            self.partitions.forget_refusal(place);
+        }
+        let timestamp = self.worker.timestamps.choose(topic, own_time, now_ms);
+        let count = match self.partition_count(topic) {
+            Err(Failure::Refused(cause)) => {
+                return self.on_refusal(
+                    record,
+                    (origin, topic),
+                    &format!("topic {topic}: {cause}"),
+                );
+            }
+            count => count?,
+        };
+        let source_count = (self.topics.get(&place.topic)).map_or(0, |topic| topic.partitions);
+        let partition =
+            (self.worker.settings.routing).partition(place.partition, source_count, count);
+        let destination = Destination {
+            topic,
+            // The key of the record decided its partition in the node.
+            partition: partition.filter(|_| key.is_none()),
+            key: key.or(record.key()),
+            value: record.payload(),
+            timestamp,
+            is_dead_letter: false,
+        };
+        self.send(
+            record,
+            place,
+            destination,
+            record_headers::for_target(record),
+        )
     }
 
     fn would_circle(&self, record: &BorrowedMessage<'_>, topic: &str) -> bool {
@@ -294,6 +326,9 @@ impl<'w, 'a> Session<'w, 'a> {
             let first = (place.clone(), record.offset());
             self.batch = Some(Batch::new(first, bytes, Instant::now()));
         }
+        if let Some(batch) = &mut self.batch {
+            batch.dead_letters += usize::from(destination.is_dead_letter);
+        }
         let sent = self.target.send(Outgoing {
             topic: destination.topic,
             partition: destination.partition,
@@ -310,68 +345,6 @@ impl<'w, 'a> Session<'w, 'a> {
             Err(Failure::Refused(cause)) => self.split(cause),
             Err(failure) => Err(failure),
         }
-    }
-
-    /// Sends a record that the target refuses to the dead-letter topic. Without one, its partition waits.
-    fn refuse(
-        &mut self,
-        record: &BorrowedMessage<'_>,
-        place: &TopicPartition,
-        cause: &str,
-    ) -> Result<(), Failure> {
-        let offset = record.offset();
-        let settings = self.worker.settings;
-        let Some(topic) = settings
-            .dead_letter_topic
-            .as_ref()
-            .filter(|topic| !self.would_circle(record, topic))
-        else {
-            self.wait(place, offset, cause);
-            return Ok(());
-        };
-        if let Err(failure) = self.partition_count(topic) {
-            let Failure::Refused(why) = failure else {
-                return Err(failure);
-            };
-            let cause = format!("{cause}. The dead-letter topic {topic}: {why}");
-            self.wait(place, offset, &cause);
-            return Ok(());
-        }
-        output::warn(&format!(
-            "{place}, offset {offset} goes to the topic {topic}: {cause}"
-        ));
-        // The producer of a pulled record got no refusal, so one record must not stop the partition.
-        let is_whole = !(dead_letter::is_pulled(record)
-            && self
-                .partitions
-                .refusal(place, offset)
-                .is_some_and(|refusal| refusal.is_too_large));
-        let headers = dead_letter::headers(record, is_whole, place, cause);
-        let destination = Destination {
-            topic,
-            partition: None,
-            key: record.key().filter(|_| is_whole),
-            value: record.payload().filter(|_| is_whole),
-            timestamp: record
-                .timestamp()
-                .to_millis()
-                .filter(|_| !dead_letter::is_pulled(record)),
-        };
-        self.send(record, place, destination, Some(headers))
-    }
-
-    /// Stops reading a partition until its next record is tried again.
-    fn wait(&mut self, place: &TopicPartition, offset: i64, cause: &str) {
-        let refused = &mut self.worker.refused;
-        if refused.add(place, offset, cause, Instant::now()) {
-            output::warn(&format!(
-                "{place} is not forwarded from offset {offset} on: {cause}. The worker tries again until the target accepts the record; with --dead-letter-topic, such records go to another topic"
-            ));
-        }
-        let status = self.worker.status();
-        status.set_partition_problem(place, &format!("waits at offset {offset}: {cause}"));
-        self.partitions.wait(place);
-        self.reads_waiting = true;
     }
 
     /// Commits the transaction, and the progress of skipped records.
@@ -398,19 +371,17 @@ impl<'w, 'a> Session<'w, 'a> {
         let limit = self.worker.limit;
         let records = self.batch.as_ref().map_or(0, Batch::len);
         self.worker.limit = BatchLimit::after_refusal(records);
-        let committed = self
-            .target
-            .commit(&progress, &mut self.worker.target_outage);
+        let dead_letters = self.batch.as_ref().map_or(0, |batch| batch.dead_letters);
+        let ledger =
+            (dead_letters > 0).then(|| self.worker.ledger.with_dead_letters(dead_letters as u64));
+        let committed = self.worker.commit(&mut self.target, &progress, ledger);
         match committed.map_err(|failure| self.worker.throttling.classify(failure, Instant::now()))
         {
             Ok(()) => {
                 self.worker.limit = limit.after_commit();
-                self.worker.target_outage.end();
-                self.worker.has_committed = true;
                 self.partitions.commit();
-                let status = self.worker.status();
-                status.add_records(self.batch.take().map_or(0, |batch| batch.len()));
-                status.set_progress(&progress);
+                self.batch = None;
+                self.worker.status().add_records(records - dead_letters);
                 self.note_accepted();
                 Ok(())
             }
@@ -428,41 +399,5 @@ impl<'w, 'a> Session<'w, 'a> {
         self.partitions.abort();
         self.must_assign = true;
         Ok(batch)
-    }
-
-    /// Finds the record that the target refused: repeats the transaction with half as many records, until it has only one.
-    fn split(&mut self, cause: String) -> Result<(), Failure> {
-        let Some(batch) = self.abort()? else {
-            let why = format!("cannot store the progress in the target: {cause}");
-            return Err(Failure::Final(why));
-        };
-        if batch.len() > 1 {
-            self.worker.limit = BatchLimit::after_refusal(batch.len());
-            return Ok(());
-        }
-        let (place, offset) = batch.first;
-        match self.partitions.refusal(&place, offset) {
-            // The record was sent to the dead-letter topic.
-            Some(refusal) if cause == TOO_LARGE && !refusal.is_too_large => {
-                let refusal = Refusal {
-                    is_too_large: true,
-                    ..refusal.clone()
-                };
-                self.partitions.refuse(&place, refusal);
-            }
-            Some(refusal) => {
-                let cause = format!("{}. The dead-letter topic: {cause}", refusal.cause);
-                self.wait(&place, offset, &cause);
-            }
-            None => self.partitions.refuse(
-                &place,
-                Refusal {
-                    offset,
-                    cause,
-                    is_too_large: false,
-                },
-            ),
-        }
-        Ok(())
     }
 }

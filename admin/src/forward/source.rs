@@ -5,8 +5,8 @@ use std::{
     time::Duration,
 };
 
-use anyhow::ensure;
-use rdkafka::{Offset, TopicPartitionList, consumer::Consumer};
+use anyhow::{Context, ensure};
+use rdkafka::{ClientConfig, Offset, TopicPartitionList, consumer::Consumer};
 use tokio::{runtime::Handle, time::timeout};
 
 use super::partitions::Bounds;
@@ -21,6 +21,19 @@ const OLD_CONNECTION_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Returns a consumer of committed records.
 pub(super) fn reader(bootstrap: &Endpoint) -> anyhow::Result<Reader> {
+    Reader::new(&reader_config(bootstrap), bootstrap)
+}
+
+/// Returns such a consumer for scans.
+pub(super) fn scanner(bootstrap: &Endpoint) -> anyhow::Result<Reader> {
+    let mut config = reader_config(bootstrap);
+    config
+        .set("enable.partition.eof", "true")
+        .set("fetch.wait.max.ms", "10");
+    Reader::new(&config, bootstrap)
+}
+
+fn reader_config(bootstrap: &Endpoint) -> ClientConfig {
     let mut config = kafka::config(bootstrap);
     config
         .set("group.id", "chronosctl-forward")
@@ -30,7 +43,7 @@ pub(super) fn reader(bootstrap: &Endpoint) -> anyhow::Result<Reader> {
         .set("auto.offset.reset", "error")
         .set("check.crcs", "true")
         .set("reconnect.backoff.max.ms", "1000");
-    Reader::new(&config, bootstrap)
+    config
 }
 
 /// Makes the consumer read these partitions, and nothing that it has fetched before.
@@ -84,6 +97,21 @@ impl Catalog {
             self.ask(&async |cluster| Ok(cluster.controller().await?.ask(&request).await?))?;
         let mut settings = answer.results.iter().flat_map(|result| &result.configs);
         Ok(!settings.any(|setting| setting.value.as_deref() == Some("delete")))
+    }
+
+    /// Returns the offsets of partitions at a timestamp of ListOffsets, in their order. Fails unless all leaders answer.
+    pub(super) fn offsets<'p>(
+        &mut self,
+        places: impl Iterator<Item = &'p TopicPartition>,
+        time: i64,
+    ) -> anyhow::Result<Vec<i64>> {
+        let asked: Vec<_> = places.map(|place| (place.clone(), time)).collect();
+        let found = self.ask(&async |cluster| cluster.offsets(&asked).await)?;
+        let offsets = asked.iter().map(|(place, _)| {
+            let offset = found.get(place).and_then(|offset| offset.ok());
+            offset.with_context(|| format!("{place} has no leader"))
+        });
+        offsets.collect()
     }
 
     /// Returns the bounds of logs, and where the given leader epochs end in them. Leaves out partitions whose offsets are not known yet.

@@ -15,6 +15,7 @@ use tokio::time::Instant;
 pub(super) use self::connection::{Claim, Connection};
 use super::{
     failure::{self, Failure},
+    ledger::Ledger,
     progress::{Progress, TOPIC},
     progress_file::ProgressFile,
 };
@@ -109,7 +110,7 @@ impl<'a> Target<'a> {
             // Receives the reports of the client.
             self.producer.poll(Duration::from_millis(10));
             if let Some(why) = self.events().authentication_failure() {
-                return Err(Failure::Final(format!(
+                return Err(Failure::Login(format!(
                     "the target {} refuses the credentials: {why}; check the settings given with -c",
                     self.connection.bootstrap
                 )));
@@ -326,10 +327,11 @@ impl<'a> Target<'a> {
         })
     }
 
-    /// Commits the transaction, with the progress that it makes.
+    /// Commits the transaction, with the progress that it makes, and a ledger that has changed. A file has no ledger.
     pub(super) fn commit(
         &mut self,
         progress: &[(TopicPartition, Progress)],
+        ledger: Option<&Ledger>,
         outage: &mut Outage,
     ) -> Result<(), Failure> {
         let job = self.connection.job;
@@ -337,6 +339,9 @@ impl<'a> Target<'a> {
             let ended = progress
                 .iter()
                 .try_for_each(|(place, progress)| self.store(&job.key(place), progress))
+                .and_then(|()| {
+                    ledger.map_or(Ok(()), |ledger| self.store(&job.ledger_key(), ledger))
+                })
                 .and_then(|()| self.end_transaction(outage));
             // A missing progress topic is not the fault of a record. The next session creates it.
             if matches!(ended, Err(Failure::Refused(_)))

@@ -1,22 +1,33 @@
 //! Runs one session after the other. A session ends when the outcome of a transaction is unknown; the next one asks the target how far the job
 //! is.
 
-use std::{collections::BTreeSet, path::PathBuf, sync::Arc, time::Duration};
+use std::{
+    cmp::max_by_key,
+    collections::{BTreeSet, HashMap},
+    path::PathBuf,
+    sync::Arc,
+    time::Duration,
+};
 
 use anyhow::bail;
+use proto::admin::v1 as pb;
 use tokio::runtime::Handle;
 use uuid::Uuid;
 
 use super::{
     batch::BatchLimit,
-    failure::{Failure, THROTTLED, Throttling},
+    failure::{Failure, Fault, THROTTLED},
+    ledger::Ledger,
     partitions::Refusals,
-    progress::{Job, TOPIC},
+    progress::{Job, Progress, Stored, TOPIC},
+    redrive::Refused,
     refused::RefusedRecords,
     routing::{self, Routing},
+    seek,
     session::Session,
     source::Catalog,
-    target::{Claim, Connection},
+    target::{Claim, Connection, Target},
+    timestamps::Timestamps,
 };
 use crate::{
     endpoint::Endpoint,
@@ -25,9 +36,11 @@ use crate::{
         assignment::Assignment,
         client_settings::ClientSettings,
         outage::{Outage, Unreadable},
+        request::{Attempts, Outcome},
         status::Status,
         stop::Stop,
     },
+    wire::TopicPartition,
 };
 
 /// The pause before a new session.
@@ -102,14 +115,20 @@ pub fn run(
         refused: RefusedRecords::default(),
         refusals: Refusals::new(),
         unreadable: Unreadable::new(Arc::clone(&control.status)),
-        throttling: Throttling::default(),
+        throttling: Fault::default(),
+        topic_faults: HashMap::new(),
+        timestamps: Timestamps::default(),
+        ledger: Ledger::of(&control.status.summary()),
+        refused_letters: Refused::default(),
+        attempts: Attempts::default(),
         limit: BatchLimit::default(),
         has_committed: false,
     };
     let mut started = Some(started);
     loop {
         let failure = match worker.session(&mut started) {
-            Ok(()) => return Ok(()),
+            Ok(()) if stop.is_requested() => return Ok(()),
+            Ok(()) => continue,
             Err(failure) => failure,
         };
         if stop.is_requested() {
@@ -122,9 +141,14 @@ pub fn run(
         }
         match failure {
             Failure::Final(why) => bail!(why),
+            Failure::Login(why) if started.is_some() => bail!(why),
+            Failure::Source(why) => {
+                worker.source_outage.begin(&why);
+                stop.wait(PAUSE);
+            }
             // A new session mostly helps at once. It reports the outage if the target does not answer.
             Failure::Refused(_) | Failure::Interrupted(_) if worker.has_committed => {}
-            Failure::Refused(why) | Failure::Interrupted(why) => {
+            Failure::Refused(why) | Failure::Interrupted(why) | Failure::Login(why) => {
                 worker.target_outage.begin(&why);
                 stop.wait(PAUSE);
             }
@@ -158,7 +182,14 @@ pub(super) struct Worker<'a> {
     pub(super) refusals: Refusals,
     /// Records of the node that cannot be read.
     pub(super) unreadable: Unreadable,
-    pub(super) throttling: Throttling,
+    pub(super) throttling: Fault,
+    /// The job's own topics that are missing in the target, or that the worker may not write.
+    pub(super) topic_faults: HashMap<String, Fault>,
+    pub(super) timestamps: Timestamps,
+    /// The last ledger that is known to be committed.
+    pub(super) ledger: Ledger,
+    pub(super) refused_letters: Refused,
+    attempts: Attempts,
     /// How many records a transaction may have.
     pub(super) limit: BatchLimit,
     /// Whether the session has committed a transaction.
@@ -172,7 +203,9 @@ impl<'a> Worker<'a> {
 
     /// Adopts what is assigned to the worker. Returns whether the job was paused or resumed.
     pub(super) fn adopt_assignment(&mut self) -> bool {
-        let Assignment { topics, is_paused } = self.control.assignment.borrow().clone();
+        let Assignment {
+            topics, is_paused, ..
+        } = self.control.assignment.borrow().clone();
         self.catalog.set_topics(topics);
         let is_changed = self.is_paused != is_paused;
         if is_changed {
@@ -183,7 +216,86 @@ impl<'a> Worker<'a> {
         is_changed
     }
 
-    fn connection(&self) -> Connection<'a> {
+    fn request(&self) -> Option<pb::JobRequest> {
+        let assignment = self.control.assignment.borrow();
+        assignment.open_request(self.ledger.outcome.as_ref())
+    }
+
+    /// Returns the request for a seek that is not done.
+    pub(super) fn seek(&self) -> Option<pb::JobRequest> {
+        self.request()
+            .filter(|request| request.action() == pb::JobAction::Seek)
+    }
+
+    /// Returns the request about dead letters that is not done.
+    pub(super) fn redrive(&self) -> Option<pb::JobRequest> {
+        self.request()
+            .filter(|request| request.action() != pb::JobAction::Seek)
+    }
+
+    /// Commits the open transaction with a progress, and with a ledger that has changed. Lets the node know both.
+    pub(super) fn commit(
+        &mut self,
+        target: &mut Target<'_>,
+        progress: &[(TopicPartition, Progress)],
+        ledger: Option<Ledger>,
+    ) -> Result<(), Failure> {
+        target.commit(progress, ledger.as_ref(), &mut self.target_outage)?;
+        self.target_outage.end();
+        self.has_committed = true;
+        self.status().set_progress(progress);
+        if let Some(ledger) = ledger {
+            self.adopt_ledger(ledger);
+        }
+        Ok(())
+    }
+
+    /// Commits a ledger in a transaction of its own.
+    pub(super) fn store(&mut self, target: &mut Target<'_>, ledger: Ledger) -> Result<(), Failure> {
+        target.begin()?;
+        self.commit(target, &[], Some(ledger))
+    }
+
+    /// Ends a request that cannot be done.
+    pub(super) fn give_up(
+        &mut self,
+        target: &mut Target<'_>,
+        outcome: Outcome,
+    ) -> Result<(), Failure> {
+        let ledger = Ledger {
+            redrive: None,
+            outcome: Some(outcome),
+            ..self.ledger.next()
+        };
+        self.store(target, ledger)
+    }
+
+    /// Works on a request, unless that has failed too often.
+    pub(super) fn attempt(
+        &mut self,
+        target: &mut Target<'a>,
+        request: &pb::JobRequest,
+        work: impl FnOnce(&mut Self, &mut Target<'a>) -> Result<(), Failure>,
+    ) -> Result<(), Failure> {
+        if let Some(outcome) = self.attempts.exhausted(request) {
+            return self.give_up(target, outcome);
+        }
+        let done = work(self, target);
+        self.attempts.note(
+            request,
+            done.as_ref()
+                .err()
+                .map(|failure| failure.cause().to_owned()),
+        );
+        done
+    }
+
+    fn adopt_ledger(&mut self, ledger: Ledger) {
+        self.status().set_summary(ledger.summary());
+        self.ledger = ledger;
+    }
+
+    pub(super) fn connection(&self) -> Connection<'a> {
         Connection {
             bootstrap: &self.settings.to,
             client: &self.settings.client,
@@ -203,21 +315,51 @@ impl<'a> Worker<'a> {
                 connection.open_with_file(path, &mut self.target_outage)?
             }
         };
-        let is_exact = self.settings.guarantee == Guarantee::ExactlyOnce;
-        let lacking = stored.complete(self.status().progress(), is_exact);
-        if is_exact && !lacking.is_empty() {
-            output::warn(&format!(
-                "the topic {TOPIC} of the target lacks the progress of {} partitions; they continue where the node knows them to be",
-                lacking.len()
-            ));
-            // The node forgets its progress when the job is stopped.
-            target.begin()?;
-            target.commit(&lacking, &mut self.target_outage)?;
-        }
+        self.merge(&mut target, &mut stored)?;
         if let Some(started) = started.take() {
             self.target_outage.end();
             started();
         }
+        self.adopt_assignment();
+        if let Some(request) = self.seek() {
+            self.attempt(&mut target, &request, |worker, target| {
+                seek::run(worker, target, &request, &mut stored)
+            })?;
+            (self.refused, self.refusals) = Default::default();
+        }
         Session::new(self, target, stored).run()
+    }
+
+    /// Adds what the node knows to what is stored.
+    fn merge(&mut self, target: &mut Target<'_>, stored: &mut Stored) -> Result<(), Failure> {
+        let later = max_by_key(&stored.ledger, &self.ledger, |ledger| ledger.version);
+        self.adopt_ledger(later.clone());
+        let (known, is_ahead) = (self.status().progress(), self.ledger.is_ahead_of_target);
+        let is_exact = self.settings.guarantee == Guarantee::ExactlyOnce;
+        let ledger = (is_ahead == is_exact).then(|| Ledger {
+            is_ahead_of_target: !is_exact,
+            ..self.ledger.next()
+        });
+        let is_in_target = is_exact && !is_ahead;
+        let lacking = if self.ledger.has_moved && !is_in_target {
+            stored.partitions.extend(known.clone());
+            known
+        } else {
+            stored.complete(known, is_in_target)
+        };
+        if !is_exact {
+            self.adopt_ledger(ledger.unwrap_or_else(|| self.ledger.clone()));
+            return Ok(());
+        }
+        if lacking.is_empty() && ledger.is_none() {
+            return Ok(());
+        }
+        output::warn(&format!(
+            "the topic {TOPIC} of the target lacks the progress of {} partitions; they continue where the node knows them to be",
+            lacking.len()
+        ));
+        // The node forgets its progress when the job is stopped.
+        target.begin()?;
+        self.commit(target, &lacking, ledger)
     }
 }

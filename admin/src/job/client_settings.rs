@@ -1,5 +1,7 @@
 //! Settings for the clients of the other cluster: security, and whatever else librdkafka offers.
 
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
 use anyhow::{anyhow, ensure};
 use rdkafka::{ClientConfig, config::RDKafkaLogLevel, error::KafkaError, types::RDKafkaConfRes};
 use security::{
@@ -10,8 +12,65 @@ use security::{
 use crate::command_config::default_to_system_authorities;
 
 /// Settings as given with `-c KEY=VALUE`, with values read from files and environment variables. Any of them may be a secret.
-#[derive(Clone, Debug, Default)]
-pub struct ClientSettings(Vec<(String, Secret)>);
+#[derive(Debug, Default)]
+pub struct ClientSettings(Vec<Setting>);
+
+#[derive(Debug)]
+struct Setting {
+    key: String,
+    /// The text `file:PATH`, if the value is in a file.
+    file: Option<String>,
+    value: Mutex<Value>,
+}
+
+#[derive(Debug)]
+struct Value {
+    last: Secret,
+    /// Why the file had no value when it was last read.
+    problem: Option<String>,
+}
+
+impl Setting {
+    fn new(key: &str, given: &str, value: Secret) -> Self {
+        Self {
+            key: key.to_owned(),
+            file: given.starts_with("file:").then(|| given.to_owned()),
+            value: Mutex::new(Value {
+                last: value,
+                problem: None,
+            }),
+        }
+    }
+
+    fn value(&self) -> MutexGuard<'_, Value> {
+        self.value.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns the value that the file has now. While it is missing or empty, for example during a change, returns the last one.
+    fn current(&self) -> Secret {
+        let mut value = self.value();
+        let Some(file) = &self.file else {
+            return value.last.clone();
+        };
+        let problem = match security::secret::read(file, |_| None) {
+            Ok(new) if new.expose().is_empty() => Some(format!("{file} is empty")),
+            Ok(new) if new.expose().contains('\0') => Some(format!("{file} has a zero byte")),
+            Ok(new) => {
+                value.last = new;
+                None
+            }
+            Err(why) => Some(why),
+        };
+        if let Some(why) = problem.as_ref().filter(|_| value.problem.is_none()) {
+            output::warn(&format!(
+                "-c {}: {why}; each new login reads it again",
+                self.key
+            ));
+        }
+        value.problem = problem;
+        value.last.clone()
+    }
+}
 
 impl ClientSettings {
     /// Reads the values `file:PATH` and `env:NAME` from there. `environment` returns the value of an environment variable.
@@ -20,19 +79,19 @@ impl ClientSettings {
         environment: impl Fn(&str) -> Option<String>,
     ) -> anyhow::Result<Self> {
         let mut settings = Vec::with_capacity(given.len());
-        for (key, value) in given {
+        for (key, text) in given {
             check_key(key)?;
             anyhow::ensure!(
-                value != HIDDEN,
+                text != HIDDEN,
                 "the node refuses {key} in forward.client; the log of its start says why"
             );
-            let value = security::secret::read(value, &environment);
+            let value = security::secret::read(text, &environment);
             let value = value.map_err(|why| anyhow!("-c {key}: {why}"))?;
             ensure!(
                 !value.expose().contains('\0'),
                 "-c {key}: the value contains a zero byte"
             );
-            settings.push((key.clone(), value));
+            settings.push(Setting::new(key, text, value));
         }
         Ok(Self(settings))
     }
@@ -51,7 +110,9 @@ impl ClientSettings {
                 "-c {key} is a secret: write it to a file and use -c {key}=file:PATH, or use -c {key}=env:NAME"
             );
             config.set(key, value);
-            settings.0.push((key.clone(), Secret::new(value)));
+            settings
+                .0
+                .push(Setting::new(key, value, Secret::new(value)));
         }
         let explained = |error| anyhow::Error::msg(settings.explain(&error));
         config.create_native_config().map_err(explained)?;
@@ -69,7 +130,7 @@ impl ClientSettings {
         Ok(())
     }
 
-    /// Returns the configuration of a client of the other cluster.
+    /// Returns the configuration of a new client of the other cluster. Reads the files again.
     pub(crate) fn config(&self, bootstrap: &str) -> ClientConfig {
         let mut config = ClientConfig::new();
         config
@@ -80,8 +141,8 @@ impl ClientSettings {
             .set("metadata.max.age.ms", "180000")
             .set("topic.metadata.refresh.interval.ms", "60000")
             .set_log_level(RDKafkaLogLevel::Info);
-        for (key, value) in &self.0 {
-            config.set(key, value.expose());
+        for setting in &self.0 {
+            config.set(&setting.key, setting.current().expose());
         }
         for protocol in ["ssl", "https"] {
             default_to_system_authorities(&mut config, protocol);
@@ -97,10 +158,15 @@ impl ClientSettings {
             KafkaError::ClientCreation(why) => (why.clone(), None),
             other => (other.to_string(), None),
         };
-        let values = self.0.iter().map(|(_, value)| value.expose());
+        let values = self.0.iter().map(|setting| setting.value().last.clone());
         let text = values
-            .filter(|value| !value.is_empty())
-            .fold(text, |text, value| text.replace(value, "…"));
+            .filter(|value| !value.expose().is_empty())
+            .fold(text, |text, value| text.replace(value.expose(), "…"));
+        let of_files = self
+            .0
+            .iter()
+            .filter_map(|setting| setting.value().problem.clone());
+        let text = of_files.fold(text, |text, problem| format!("{text}; {problem}"));
         match key {
             Some(key) => {
                 format!("the client of the other cluster does not accept -c {key}: {text}")
@@ -135,12 +201,25 @@ mod tests {
         std::fs::write(&path, "\u{feff}hunter2\r\n").unwrap();
         for value in ["hunter2", "env:SECRET", &format!("file:{}", path.display())] {
             let settings = read("sasl.password", value).unwrap();
-            assert_eq!(settings.0[0].1.expose(), "hunter2");
+            assert_eq!(settings.0[0].current().expose(), "hunter2");
             assert!(!format!("{settings:?}").contains("hunter2"));
         }
         for value in ["env:OTHER", "file:/nowhere/x"] {
             let why = format!("{:#}", read("sasl.password", value).unwrap_err());
             assert!(why.starts_with("-c sasl.password: "), "{why}");
+        }
+    }
+
+    #[test]
+    fn each_new_client_gets_the_last_secret_of_its_file() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(file.path(), "first").unwrap();
+        let settings = read("sasl.password", &format!("file:{}", file.path().display())).unwrap();
+        for (content, expected) in [("second\n", "second"), ("", "second"), ("third", "third")] {
+            std::fs::write(file.path(), content).unwrap();
+            assert_eq!(settings.config("h:1").get("sasl.password"), Some(expected));
+            let why = settings.explain(&KafkaError::Canceled);
+            assert_eq!(why.ends_with("is empty"), content.is_empty(), "{why}");
         }
     }
 

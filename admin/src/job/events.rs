@@ -72,6 +72,20 @@ pub(crate) fn is_refusal(code: Code) -> bool {
     )
 }
 
+/// Returns whether a reader can continue after this error. For example, librdkafka would skip a batch with a wrong checksum.
+pub(crate) fn is_transient(error: &KafkaError) -> bool {
+    matches!(
+        error.rdkafka_error_code(),
+        Some(
+            Code::AllBrokersDown
+                | Code::BrokerTransportFailure
+                | Code::Resolve
+                | Code::OperationTimedOut
+                | Code::GroupAuthorizationFailed
+        )
+    )
+}
+
 /// Returns whether a login has failed before the target saw the credentials. librdkafka has the same code for both.
 fn is_outage(reason: &str) -> bool {
     reason.contains("Failed to acquire SASL OAUTHBEARER token")

@@ -1,6 +1,7 @@
 //! The parts that the workers of all jobs share. A worker is a function that runs on a thread of its own, with a [`Control`].
 //!
-//! `report.rs` tells the node each second how far the worker is (`status.rs`), and learns its topics and pauses (`assignment.rs`).
+//! `report.rs` tells the node each second how far the worker is (`status.rs`), and learns its topics, pauses and requests
+//! (`assignment.rs`). `request.rs` and `scan.rs` are for seeks and redrives.
 //! `client_settings.rs` and `events.rs` are for its clients of the other cluster.
 
 pub(crate) mod assignment;
@@ -9,6 +10,8 @@ pub(crate) mod events;
 pub(crate) mod outage;
 pub(crate) mod progress;
 mod report;
+pub(crate) mod request;
+pub(crate) mod scan;
 pub(crate) mod status;
 pub(crate) mod stop;
 

@@ -112,6 +112,7 @@ impl Reporter {
             job_create_time: self.job.create_time,
             earlier_records: None,
             pull: snapshot.pull,
+            summary: snapshot.summary,
         };
         let error = match self.client.report_forward_progress(request).await {
             Ok(response) => {

@@ -26,6 +26,7 @@ struct Known {
     problems: BTreeMap<String, String>,
     records: usize,
     pull: Option<pb::PullStatus>,
+    summary: Option<pb::JobSummary>,
     partitions: BTreeMap<TopicPartition, Partition>,
     /// Counts the changes of partitions.
     version: u64,
@@ -46,6 +47,7 @@ pub(crate) struct Snapshot {
     pub(crate) problem: String,
     pub(crate) records: i64,
     pub(crate) pull: Option<pb::PullStatus>,
+    pub(crate) summary: Option<pb::JobSummary>,
     /// The partitions that have changed or have a problem.
     pub(crate) partitions: Vec<pb::ForwardPartition>,
     pub(crate) version: u64,
@@ -69,6 +71,7 @@ impl Status {
             Some((place, progress))
         });
         let status = Self::default();
+        status.known().summary.clone_from(&job.summary);
         if job.pull.is_none() {
             status.set_progress(&progress.collect::<Vec<_>>());
         }
@@ -119,6 +122,16 @@ impl Status {
     pub(crate) fn set_pull(&self, pull: pb::PullStatus) {
         self.known().pull = Some(pull);
         self.start();
+    }
+
+    /// Returns the last summary of the job.
+    pub(crate) fn summary(&self) -> pb::JobSummary {
+        self.known().summary.clone().unwrap_or_default()
+    }
+
+    /// Notes the dead letters of the job, and the outcome of its last request.
+    pub(crate) fn set_summary(&self, summary: pb::JobSummary) {
+        self.known().summary = Some(summary);
     }
 
     /// Lets the lag of a pull job grow while it cannot read its inbox.
@@ -197,6 +210,7 @@ impl Status {
         known.is_started.then(|| Snapshot {
             problem: problems.join("; "),
             pull: known.pull.clone(),
+            summary: known.summary.clone(),
             records: i64::try_from(known.records).unwrap_or(i64::MAX),
             partitions: partitions.collect(),
             version: known.version,

@@ -235,10 +235,15 @@ impl Cursor {
     /// Notes that the records up to `last` are done, and where our log ends with them.
     pub(super) fn ack(&mut self, last: Origin, own_end: Option<i64>) {
         self.mark.pass(last);
+        self.note_own_end(own_end);
+        (self.refusal, self.is_at_limit, self.distance) = (None, false, 0);
+    }
+
+    /// Notes where our log ends with an acked record, so that the next save makes it durable.
+    pub(super) fn note_own_end(&mut self, own_end: Option<i64>) {
         self.mark.own = self
             .own_epoch
             .zip(own_end.max(self.mark.own.map(|(_, end)| end)));
-        (self.refusal, self.is_at_limit, self.distance) = (None, false, 0);
     }
 
     /// Notes that the records which were read may be stored without an ack.

@@ -10,6 +10,7 @@ use rdkafka::{
     consumer::{BaseConsumer, Consumer},
     error::{KafkaError, RDKafkaErrorCode as Code},
     message::BorrowedMessage,
+    metadata::Metadata,
 };
 use tokio::time::Instant;
 use uuid::Uuid;
@@ -273,6 +274,22 @@ impl Inbox {
         Ok(reader)
     }
 
+    /// Returns a consumer of the committed records for scans.
+    pub(super) fn scanner(&self) -> anyhow::Result<Reader> {
+        let mut config = self.reader_config();
+        config
+            .set("enable.partition.eof", "true")
+            .set("fetch.wait.max.ms", "10");
+        Ok(config.create_with_context(Events::default())?)
+    }
+
+    /// Returns whether the cluster says that it has no topic with this name.
+    pub(super) fn lacks_topic(&self, name: &str) -> bool {
+        let metadata = self.client.fetch_metadata(Some(name), TIMEOUT);
+        let mut topics = metadata.iter().flat_map(Metadata::topics);
+        topics.any(|topic| topic.error().map(Code::from) == Some(Code::UnknownTopicOrPartition))
+    }
+
     pub(super) fn set_paused(
         &self,
         reader: &Reader,
@@ -286,20 +303,6 @@ impl Inbox {
             reader.resume(&list)
         }?)
     }
-}
-
-/// Returns whether a reader can continue after this error. For example, librdkafka would skip a batch with a wrong checksum.
-pub(super) fn is_transient(error: &KafkaError) -> bool {
-    matches!(
-        error.rdkafka_error_code(),
-        Some(
-            Code::AllBrokersDown
-                | Code::BrokerTransportFailure
-                | Code::Resolve
-                | Code::OperationTimedOut
-                | Code::GroupAuthorizationFailed
-        )
-    )
 }
 
 /// Returns whether a damaged batch causes this error.
@@ -353,13 +356,13 @@ pub(super) fn origin(message: &BorrowedMessage<'_>, inbox_id: Uuid) -> Origin {
 }
 
 /// Returns the content of a message; `None` if its headers cannot be read.
-pub(super) fn record<'a>(message: &'a BorrowedMessage<'_>, origin: Origin) -> Option<Record<'a>> {
+pub(super) fn record<'a>(message: &'a BorrowedMessage<'_>) -> Option<Record<'a>> {
     let headers =
         record_headers::of(message)?.map(|(name, value)| (name.into(), value.map(Into::into)));
     Some(Record {
         key: message.key(),
         value: message.payload(),
-        timestamp: origin.timestamp,
+        timestamp: message.timestamp().to_millis().unwrap_or(-1),
         headers: headers.collect(),
     })
 }

@@ -13,8 +13,9 @@ use super::state::{Origin, State};
 use crate::{
     batch::Record,
     record_headers::{
-        APPLIED, CANCEL, COPIED_ID, DELIVER_AFTER, DELIVER_AT, MESSAGE_ID, PULLED_FROM, REPEAT,
-        SCHEDULE_KEY, SCHEDULER_EPOCH,
+        APPLIED, CANCEL, COPIED_ID, DELIVER_AFTER, DELIVER_AT, DELIVER_BY, DELIVER_SPREAD,
+        MESSAGE_ID, PULLED_FROM, REPEAT, SCHEDULE_KEY, SCHEDULER_EPOCH, SCHEDULER_KEY,
+        SCHEDULER_TARGET_KEY, SCHEDULER_TIMESTAMP, SCHEDULER_TOPIC,
     },
 };
 
@@ -41,10 +42,27 @@ impl<'a> Record<'a> {
             .retain(|(other, _)| **other != *name.as_bytes());
     }
 
-    fn set(&mut self, name: &'static str, value: impl Into<Cow<'a, [u8]>>) {
+    pub(super) fn set(&mut self, name: &'static str, value: impl Into<Cow<'a, [u8]>>) {
         self.remove(name);
         self.headers
             .push((name.as_bytes().into(), Some(value.into())));
+    }
+
+    /// Returns the due time for a delay from the timestamp. A spread then ends at the deadline, as it does after a delay: beside a fixed time, the
+    /// node would refuse a longer one. Returns `None` if the deadline is earlier, so that the node drops the record.
+    fn due_after_append(&mut self, delay_ms: i64) -> Option<i64> {
+        let due = self.timestamp.saturating_add(delay_ms);
+        let Some(deadline) = self.header(DELIVER_BY).and_then(time_ms) else {
+            return Some(due);
+        };
+        let left = Some(deadline.saturating_sub(due)).filter(|left| *left >= 0)?;
+        let spread = self
+            .header(DELIVER_SPREAD)
+            .and_then(|spread| span_ms(spread, recurrence::duration_ms));
+        if spread > Some(left) {
+            self.set(DELIVER_SPREAD, left.to_string().into_bytes());
+        }
+        Some(due)
     }
 
     /// Turns the record into a cancel of its schedule key.
@@ -59,18 +77,26 @@ impl<'a> Record<'a> {
 /// The rules of a job.
 #[derive(Debug)]
 pub(super) struct Rules {
-    inbox: String,
+    pub(super) inbox: String,
     /// Stands for the inbox in message ids.
     inbox_id: String,
     /// The value of [`PULLED_FROM`].
     source: String,
     key_is_schedule_key: bool,
+    has_scheduler_headers: bool,
+    goes_back: bool,
+    /// The headers of other schedulers that set a time; `None` if the node does not say.
+    aliases: Option<Vec<String>>,
     drops_before: Option<i64>,
     drops_below: BTreeMap<i32, i64>,
 }
 
 impl Rules {
-    pub(super) fn new(options: &pb::PullOptions, state: &State) -> Self {
+    pub(super) fn new(
+        options: &pb::PullOptions,
+        state: &State,
+        aliases: Option<Vec<String>>,
+    ) -> Self {
         let source = format!("{}/{}", state.cluster_id, options.inbox);
         Self {
             inbox: options.inbox.clone(),
@@ -81,12 +107,16 @@ impl Rules {
             },
             source,
             key_is_schedule_key: options.key_is_schedule_key,
+            has_scheduler_headers: options.scheduler_headers,
+            goes_back: options.back,
+            aliases,
             drops_before: state.drops_before,
             drops_below: state.drops_below.clone(),
         }
     }
 
-    fn id(&self, (partition, origin): (i32, Origin)) -> Vec<u8> {
+    /// Returns the message id for a record of the inbox.
+    pub(super) fn id(&self, (partition, origin): (i32, Origin)) -> Vec<u8> {
         let Origin {
             offset,
             epoch,
@@ -98,6 +128,14 @@ impl Rules {
             epoch.unwrap_or(-1)
         )
         .into_bytes()
+    }
+
+    /// Returns the schedule key of a record of the inbox.
+    pub(super) fn schedule_key<'r>(&self, record: &'r Record<'_>) -> Option<&'r [u8]> {
+        let of_record = record.key.filter(|_| self.key_is_schedule_key);
+        of_record
+            .or_else(|| record.header(SCHEDULE_KEY))
+            .map(unquoted)
     }
 
     /// Returns the record to produce; `None` if it is dropped. The error is the reason of a dead letter.
@@ -119,11 +157,13 @@ impl Rules {
             record.set(SCHEDULE_KEY, key);
             if record.value.is_none() {
                 record.cancel();
+            } else if self.has_scheduler_headers {
+                self.add_scheduler_headers(&mut record, key);
             }
         }
         let repeats = record.header(REPEAT).is_some();
         if record.header(CANCEL).is_none() {
-            let due = self.fix_due_time(&mut record, has_append_time && !repeats)?;
+            let due = self.fix_due_time(&mut record, has_append_time)?;
             if !repeats
                 && due
                     .zip(self.drops_before)
@@ -159,6 +199,20 @@ impl Rules {
         Ok(Some(record))
     }
 
+    /// Makes a record look as the etf1 scheduler would deliver it.
+    fn add_scheduler_headers<'a>(&'a self, record: &mut Record<'a>, key: &'a [u8]) {
+        record.set(SCHEDULER_KEY, key);
+        record.set(SCHEDULER_TOPIC, self.inbox.as_bytes());
+        record.set(
+            SCHEDULER_TIMESTAMP,
+            (record.timestamp / 1_000).to_string().into_bytes(),
+        );
+        // The way back would use the record's own key. A topic that is not forwarded can be compacted, and needs it.
+        if self.goes_back && record.header(SCHEDULER_TARGET_KEY).is_none() {
+            record.key = None;
+        }
+    }
+
     /// Returns the delivery time if it does not depend on the pull, and writes it into [`DELIVER_AT`].
     fn fix_due_time(
         &self,
@@ -173,7 +227,7 @@ impl Rules {
             record.header(SCHEDULER_EPOCH),
         ) {
             (Some(after), _) if has_append_time => span_ms(after, recurrence::duration_ms)
-                .map(|ms| record.timestamp.saturating_add(ms)),
+                .and_then(|delay| record.due_after_append(delay)),
             (None, Some(seconds)) if self.key_is_schedule_key => {
                 let seconds = number(seconds).and_then(Result::ok);
                 Some(
@@ -184,6 +238,9 @@ impl Rules {
                         .saturating_mul(1_000),
                 )
             }
+            (None, _) if has_append_time && self.has_only_spread(record) => {
+                record.due_after_append(0)
+            }
             _ => None,
         };
         if let Some(due) = due {
@@ -193,29 +250,92 @@ impl Rules {
         Ok(due)
     }
 
-    /// Returns the dead letter of a record. Its headers are renamed, so that none acts.
-    pub(super) fn dead_letter<'a>(
-        &self,
-        mut record: Record<'a>,
-        origin: (i32, Origin),
-        why: &str,
-        now: i64,
-    ) -> Record<'a> {
-        for (name, _) in &mut record.headers {
-            *name = [b"__dlq.source.", &**name].concat().into();
-        }
-        for (name, value) in [
-            ("__dlq.errors.topic", self.inbox.clone()),
-            ("__dlq.errors.partition", origin.0.to_string()),
-            ("__dlq.errors.offset", origin.1.offset.to_string()),
-            ("__dlq.errors.message", why.to_owned()),
+    /// Returns whether the spread of a record counts from its arrival, because it has no other time.
+    fn has_only_spread(&self, record: &Record<'_>) -> bool {
+        let lacks = |name: &String| record.header(name).is_none();
+        record.header(DELIVER_SPREAD).is_some()
+            && record.header(REPEAT).is_none()
+            && (self.aliases.as_ref()).is_some_and(|aliases| aliases.iter().all(lacks))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const APPENDED: i64 = 1_800_000_000_000;
+
+    /// Returns the key and the headers about times and etf1 of a converted record.
+    fn converted(options: &pb::PullOptions, headers: &[(&str, &str)]) -> (bool, Vec<String>) {
+        let rules = Rules::new(options, &State::default(), Some(vec!["alias".into()]));
+        let headers = headers
+            .iter()
+            .map(|(name, value)| (name.as_bytes().into(), Some(value.as_bytes().into())));
+        let record = Record {
+            key: Some(b"k"),
+            value: Some(b"v"),
+            timestamp: APPENDED,
+            headers: headers.collect(),
+        };
+        let origin = Origin {
+            offset: 0,
+            epoch: None,
+            timestamp: APPENDED,
+        };
+        let record = rules.convert(record, (0, origin), true).unwrap().unwrap();
+        let names = [
+            DELIVER_AT,
+            DELIVER_AFTER,
+            DELIVER_SPREAD,
+            SCHEDULER_KEY,
+            SCHEDULER_TOPIC,
+            SCHEDULER_TIMESTAMP,
+        ];
+        let values = names
+            .iter()
+            .filter_map(|name| Some(text(record.header(name)?)?.to_owned()));
+        (record.key.is_some(), values.collect())
+    }
+
+    #[test]
+    fn times_count_from_the_append() {
+        let at = |ms: i64| (APPENDED + ms).to_string();
+        let (after, spread, soon) = ((DELIVER_AFTER, "1s"), (DELIVER_SPREAD, "5000"), at(3_000));
+        let early = at(999);
+        for (headers, expected) in [
+            (vec![after], vec![at(1_000)]),
+            (vec![after, (REPEAT, "@every 1m")], vec![at(1_000)]),
+            (vec![spread], vec![at(0), "5000".into()]),
+            (
+                vec![after, spread, (DELIVER_BY, &soon)],
+                vec![at(1_000), "2000".into()],
+            ),
+            // The node drops this one, and counts it.
+            (vec![after, (DELIVER_BY, &early)], vec!["1s".into()]),
+            (vec![spread, ("alias", "60")], vec!["5000".into()]),
         ] {
-            record.set(name, value.into_bytes());
+            assert_eq!(
+                converted(&pb::PullOptions::default(), &headers).1,
+                expected,
+                "{headers:?}"
+            );
         }
-        record.set(MESSAGE_ID, self.id(origin));
-        Record {
-            timestamp: now,
-            ..record
-        }
+    }
+
+    #[test]
+    fn a_record_for_etf1_gets_its_headers_and_no_key_of_the_schedule() {
+        let options = pb::PullOptions {
+            inbox: "schedules".into(),
+            back: true,
+            key_is_schedule_key: true,
+            scheduler_headers: true,
+            ..Default::default()
+        };
+        let added = ["k", "schedules", "1800000000"].map(String::from).to_vec();
+        assert_eq!(converted(&options, &[]), (false, added.clone()));
+        assert_eq!(
+            converted(&options, &[(SCHEDULER_TARGET_KEY, "video")]),
+            (true, added)
+        );
     }
 }

@@ -1,6 +1,6 @@
 //! Watches the inbox and the topic, stores the progress, and reports it.
 
-use std::time::Duration;
+use std::{ops::Range, time::Duration};
 
 use anyhow::{Context, ensure};
 use proto::admin::v1::{self as pb, pull_service_client::PullServiceClient};
@@ -13,10 +13,14 @@ use super::{
     start::{self, Settings},
     state::State,
     topic::{Sink, TIMEOUT, Topic},
+    warnings::Warnings,
 };
 use crate::{
     grpc::{self, Channel},
-    job::Control,
+    job::{
+        Control,
+        request::{Attempts, Outcome},
+    },
     time::now_ms,
     wire::Cluster,
 };
@@ -32,6 +36,7 @@ const INBOX_ID_VALID_FOR: Duration = Duration::from_millis(100);
 /// The state that all sessions share.
 pub(super) struct Worker<'a> {
     pub(super) control: &'a Control,
+    pub(super) attempts: Attempts,
     problem: Option<String>,
     started_at: Instant,
     /// The last time whose records are all pulled.
@@ -42,6 +47,7 @@ impl<'a> Worker<'a> {
     pub(super) fn new(control: &'a Control) -> Self {
         Self {
             control,
+            attempts: Attempts::default(),
             problem: None,
             started_at: Instant::now(),
             complete_at: None,
@@ -71,6 +77,11 @@ pub(super) struct Session<'a> {
     pub(super) cursors: Vec<Cursor>,
     /// `None` if deliveries do not wait for the inbox.
     pub(super) read_times: Option<ReadTimes>,
+    /// The names of the header aliases of the node, if it says them.
+    pub(super) aliases: Option<Vec<String>>,
+    /// The offsets of the open dead letters.
+    pub(super) open_dead_letters: Range<i64>,
+    warnings: Warnings,
     store: PullServiceClient<Channel>,
     version: u64,
     /// Whether the stored state allows further records.
@@ -115,7 +126,7 @@ async fn report_read(
 }
 
 impl<'a> Session<'a> {
-    pub(super) async fn open(settings: &'a Settings) -> anyhow::Result<Self> {
+    pub(super) async fn open(settings: &'a Settings, control: &Control) -> anyhow::Result<Self> {
         let inbox = Inbox::new(&settings.pull.inbox, &settings.from, &settings.client)?;
         let (source_id, cluster) = (
             inbox.cluster_id()?,
@@ -135,10 +146,26 @@ impl<'a> Session<'a> {
                 "cannot read the state of the job; use the chronosctl of the node's release",
             )?,
         };
+        let is_new = state.partitions.is_empty();
         state.goes_back |= stored.has_back_job;
         let mut sink = Sink::new(cluster, admin, &settings.pull.topic, &settings.job.job_id);
-        let topic = start::prepare(settings, (&inbox, source_id), &mut sink, &mut state).await?;
+        let request = control
+            .assignment
+            .borrow()
+            .open_request(state.outcome.as_ref());
+        let seek = request.filter(|request| request.action() == pb::JobAction::Seek);
+        let topic = start::prepare(
+            settings,
+            (&inbox, source_id),
+            &mut sink,
+            &mut state,
+            seek.as_ref(),
+        )
+        .await?;
         let mut session = Self {
+            aliases: stored.header_aliases.map(|aliases| aliases.names),
+            open_dead_letters: 0..0,
+            warnings: Warnings::find(settings, &inbox).await,
             cursors: state.partitions.iter().cloned().map(Cursor::new).collect(),
             settings,
             inbox,
@@ -157,6 +184,16 @@ impl<'a> Session<'a> {
             session.inspect().await?,
             "the inbox or the topic is changing"
         );
+        if is_new {
+            // An earlier job with this name has had other topics.
+            ensure!(
+                session.count_dead_letters().await?,
+                "the topic {} has no leader",
+                session.sink.dead_letters
+            );
+            session.state.redriven_below =
+                Some(session.open_dead_letters.end).filter(|end| *end > 0);
+        }
         let ids_since = session.ids_since();
         for (index, cursor) in session.cursors.iter_mut().enumerate() {
             if stored.skip_lost
@@ -193,6 +230,25 @@ impl<'a> Session<'a> {
         Ok(())
     }
 
+    /// Returns the request of an operator that is not done.
+    pub(super) fn request(&self, control: &Control) -> Option<pb::JobRequest> {
+        control
+            .assignment
+            .borrow()
+            .open_request(self.state.outcome.as_ref())
+    }
+
+    /// Finds the open dead letters. Returns false while their topic has no leader.
+    pub(super) async fn count_dead_letters(&mut self) -> anyhow::Result<bool> {
+        let Some(Range { start, end }) = self.sink.dead_letter_bounds().await? else {
+            return Ok(false);
+        };
+        // The topic was deleted.
+        self.state.redriven_below.take_if(|below| *below > end);
+        self.open_dead_letters = start.max(self.state.redriven_below.unwrap_or(0))..end;
+        Ok(true)
+    }
+
     /// Returns the time from which the topic has all message ids, with a margin for clocks.
     pub(super) fn ids_since(&self) -> i64 {
         now_ms().saturating_sub(self.topic.window_ms / 10 * 9)
@@ -213,6 +269,7 @@ impl<'a> Session<'a> {
             return Ok(false);
         }
         self.sink.find_leaders().await?;
+        self.count_dead_letters().await?;
         let mut goes_back = true;
         while std::mem::take(&mut goes_back) {
             let ends = self
@@ -355,7 +412,15 @@ impl<'a> Session<'a> {
             .or(worker.complete_at);
         self.goal.get_or_insert((ends, Instant::now()));
 
+        let Range { start, end } = self.open_dead_letters;
+        worker.control.status.set_summary(pb::JobSummary {
+            dead_letters: self.state.dead_letters,
+            open_dead_letters: start.abs_diff(end),
+            outcome: self.state.outcome.as_ref().map(Outcome::to_proto),
+            worker_state: String::new(),
+        });
         worker.control.status.set_pull(pb::PullStatus {
+            warnings: self.warnings.current(&self.inbox),
             partitions,
             lag: worker.lag().try_into().ok().filter(|_| !is_complete),
             caught_up,

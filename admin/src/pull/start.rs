@@ -1,10 +1,13 @@
 //! Checks the inbox and the topic at the start of a session, and fits the stored state to them.
 
+use std::{error::Error, fmt};
+
 use anyhow::{Context, ensure};
 use proto::admin::v1 as pb;
 
 use super::{
     inbox::{Description, Inbox},
+    seek,
     state::{Partition, State},
     topic::{Sink, Topic, settings_like},
 };
@@ -42,6 +45,20 @@ enum Fit {
     OtherTopicAndCluster,
 }
 
+/// The error of a job that has met another cluster, and waits for a seek.
+#[derive(Debug)]
+pub(super) struct OtherCluster;
+
+impl fmt::Display for OtherCluster {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(
+            "the progress of the job belongs to another cluster; correct the address, or say where to continue in this one: chronosctl pull seek --to earliest, latest or a time",
+        )
+    }
+}
+
+impl Error for OtherCluster {}
+
 /// Returns whether the job begins at its option `start`. No option moves a progress that fits: going forward would skip records, and after going
 /// back, old records could replace newer ones.
 fn begins_anew(
@@ -58,10 +75,7 @@ fn begins_anew(
     {
         return Ok(true);
     }
-    ensure!(
-        matches!(fit, Fit::Same | Fit::OtherTopic),
-        "the progress of the job belongs to another cluster; to pull from this one, give the inbox or the topic another name"
-    );
+    ensure!(matches!(fit, Fit::Same | Fit::OtherTopic), OtherCluster);
     let overdue = if state.drops_before.is_some() {
         pb::OverdueAction::Drop
     } else {
@@ -94,12 +108,13 @@ impl Settings {
     }
 }
 
-/// Returns the topic, after it is created or changed as needed.
+/// Returns the topic, after it is created or changed as needed. Does a seek, if there is one.
 pub(super) async fn prepare(
     settings: &Settings,
     (inbox, cluster_id): (&Inbox, String),
     sink: &mut Sink,
     state: &mut State,
+    seek: Option<&pb::JobRequest>,
 ) -> anyhow::Result<Topic> {
     let (pull, described) = (&settings.pull, inbox.describe()?);
     let count = described.partitions;
@@ -121,7 +136,10 @@ pub(super) async fn prepare(
         (true, false) => Fit::OtherCluster,
         (false, false) => Fit::OtherTopicAndCluster,
     };
-    let is_first = begins_anew(&settings.job, pull, state, fit)?;
+    let is_first = match seek {
+        Some(_) => state.partitions.is_empty(),
+        None => begins_anew(&settings.job, pull, state, fit)?,
+    };
     let topic = topic(settings, (inbox, &described), sink, is_first).await?;
     ensure!(
         !pull.back || state.goes_back || !sink.has_records(topic.partitions).await?,
@@ -147,6 +165,7 @@ pub(super) async fn prepare(
         // A record that was produced after the creation of the job can have an earlier timestamp.
         ensure!(
             pull.start.is_some()
+                || seek.is_some()
                 || time == LATEST
                 || offsets
                     .iter()
@@ -169,9 +188,11 @@ pub(super) async fn prepare(
         state.drops_before =
             (pull.overdue() == pb::OverdueAction::Drop).then_some(state.job_created_ms);
     } else if !is_same_inbox {
-        output::warn(
-            "the inbox was deleted, with any unread records, and created again; pulling it from its beginning",
-        );
+        if seek.is_none() {
+            output::warn(
+                "the inbox was deleted, with any unread records, and created again; pulling it from its beginning",
+            );
+        }
         state.partitions.clear();
         state.drops_below.clear();
     } else if count > state.partitions.len() {
@@ -183,7 +204,10 @@ pub(super) async fn prepare(
         count.max(state.partitions.len()),
         Partition::starting_at(0, None, now),
     );
-
+    if let Some(request) = seek {
+        let has_pulled = is_same_inbox && !is_first;
+        seek::run(request, (inbox, &described), state, has_pulled)?;
+    }
     if !is_same_inbox {
         state.inbox_id = described.id;
     }

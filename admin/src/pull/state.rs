@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
+use crate::job::request::{Outcome, Redrive};
+
 /// The progress of a job.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct State {
@@ -28,6 +30,14 @@ pub(super) struct State {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) delivers_before: Option<i64>,
     pub(super) partitions: Vec<Partition>,
+    /// The dead letters below this offset have a verdict.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) redriven_below: Option<i64>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) redrive: Option<Redrive>,
+    /// The outcome of the last request.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) outcome: Option<Outcome>,
 }
 
 /// The progress in a partition.
@@ -86,6 +96,16 @@ impl Partition {
             sent_since: None,
             earlier: vec![(mark, now)],
         }
+    }
+
+    /// Continues at a later offset.
+    pub(super) fn move_to(&mut self, next: i64, epoch: Option<i32>, now: i64) {
+        // Records behind the stored mark may have been sent before a crash.
+        let sent_since = self.sent_since;
+        *self = Self {
+            sent_since,
+            ..Self::starting_at(next, epoch, now)
+        };
     }
 
     /// Notes that our topic is another one, which has no record of the job.

@@ -2,6 +2,7 @@
 
 use std::{
     collections::{BTreeMap, HashMap},
+    ops::Range,
     time::Duration,
 };
 
@@ -16,13 +17,18 @@ use kafka_protocol::{
     },
 };
 use proto::admin::v1::{
-    self as pb, dedup_service_client::DedupServiceClient, topic_service_client::TopicServiceClient,
+    self as pb, dedup_service_client::DedupServiceClient,
+    schedule_service_client::ScheduleServiceClient, topic_service_client::TopicServiceClient,
 };
 use tokio::time::timeout;
 
+use super::dead_letter::Letter;
 use crate::{
+    batch::{Batch, Record},
     grpc::{self, Channel},
     producer::PRODUCE_MAX,
+    record_headers::PULLED_FROM,
+    time::now_ms,
     wire::{self, Cluster, Code, EpochEnd, TopicPartition},
 };
 
@@ -88,6 +94,7 @@ pub(super) struct Topic {
     pub(super) partitions: usize,
     pub(super) window_ms: i64,
     pub(super) batch_bytes_max: usize,
+    pub(super) is_compacted: bool,
     checks_partition: bool,
 }
 
@@ -210,6 +217,7 @@ impl Sink {
             partitions: topic.partition_count.try_into()?,
             window_ms,
             batch_bytes_max: setting(BYTES_MAX)?.parse()?,
+            is_compacted: setting("cleanup.policy")?.contains("compact"),
             checks_partition: setting(PARTITION_CHECK)? == "true",
         }))
     }
@@ -346,8 +354,76 @@ impl Sink {
         self.produce(self.name.clone(), batches).await
     }
 
-    /// Sends a dead letter. The first one creates their topic.
-    pub(super) async fn send_dead_letter(&mut self, batch: Bytes) -> anyhow::Result<Outcome> {
+    /// Sends a dead letter, or only its place if it is too large. See [`Letter::to_record`] for the arguments.
+    pub(super) async fn send_dead_letter(
+        &mut self,
+        mut letter: Letter<'_>,
+        (inbox, why): (&str, &str),
+        again: Option<i64>,
+    ) -> anyhow::Result<Outcome> {
+        let batch = |letter: &Letter<'_>| Batch::of(&letter.to_record(inbox, why, again, now_ms()));
+        let outcome = self.produce_dead_letter(batch(&letter)).await?;
+        if !matches!(outcome, Outcome::Refused(..)) {
+            return Ok(outcome);
+        }
+        letter.record = Record::default();
+        self.produce_dead_letter(batch(&letter)).await
+    }
+
+    /// Returns the offsets of the dead-letter topic; `None` while it has no leader.
+    pub(super) async fn dead_letter_bounds(&mut self) -> anyhow::Result<Option<Range<i64>>> {
+        let place = TopicPartition {
+            topic: self.dead_letters.clone(),
+            partition: 0,
+        };
+        if !self.leaders.contains_key(&place) {
+            return Ok(Some(0..0));
+        }
+        self.ask(async |cluster| {
+            let mut offset = async |time| {
+                let found = cluster.list_offsets(&[(place.clone(), time)]).await?;
+                anyhow::Ok(found.into_values().flatten().next())
+            };
+            let (first, end) = (offset(wire::EARLIEST).await?, offset(wire::LATEST).await?);
+            Ok(first.zip(end).map(|(first, end)| first..end))
+        })
+        .await
+    }
+
+    /// Returns whether a partition holds a record with this schedule key that has not come from an inbox.
+    pub(super) async fn holds_direct_record(
+        &self,
+        partition: i32,
+        key: &[u8],
+    ) -> anyhow::Result<bool> {
+        let request = pb::GetScheduleRequest {
+            topic: self.name.clone(),
+            schedule_key: Bytes::copy_from_slice(key),
+            partitions: vec![partition],
+            ..Default::default()
+        };
+        let found = match ScheduleServiceClient::new(self.admin.clone())
+            .get_schedule(request)
+            .await
+        {
+            Err(status)
+                if matches!(
+                    status.code(),
+                    tonic::Code::NotFound | tonic::Code::InvalidArgument
+                ) =>
+            {
+                return Ok(false);
+            }
+            found => found.map_err(grpc::to_error)?.into_inner().schedules,
+        };
+        let mut held = found
+            .iter()
+            .filter_map(|schedule| schedule.message.as_ref());
+        Ok(held.any(|held| held.headers.iter().all(|header| header.key != PULLED_FROM)))
+    }
+
+    /// The first dead letter creates their topic.
+    async fn produce_dead_letter(&mut self, batch: Bytes) -> anyhow::Result<Outcome> {
         let topic = self.dead_letters.clone();
         if !self.leaders.keys().any(|of| of.topic == topic) {
             let settings = [

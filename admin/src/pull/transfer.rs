@@ -5,6 +5,7 @@ use std::{
     time::Duration,
 };
 
+use proto::admin::v1 as pb;
 use rdkafka::{
     Message, Timestamp, consumer::Consumer, error::KafkaError, message::BorrowedMessage,
 };
@@ -12,14 +13,17 @@ use tokio::time::Instant;
 
 use super::{
     cursor::Cursor,
+    dead_letter::Letter,
     inbox::{self, Reader},
     record::Rules,
+    redrive,
     session::{Session, Worker},
     state::Origin,
     topic::Outcome,
 };
 use crate::{
     batch::{Batch, Record},
+    job::events::is_transient,
     record_headers::{self, CANCEL, MESSAGE_ID},
     time::now_ms,
 };
@@ -41,14 +45,17 @@ struct Entry<'r> {
 }
 
 impl Entry<'_> {
+    fn has_append_time(&self) -> bool {
+        matches!(self.message.timestamp(), Timestamp::LogAppendTime(_))
+    }
+
     fn convert<'a>(&'a self, rules: &'a Rules) -> Result<Option<Record<'a>>, String> {
-        let record = inbox::record(&self.message, self.origin)
+        let record = inbox::record(&self.message)
             .ok_or("its headers cannot be read; at most 100,000 are allowed")?;
-        let has_append_time = matches!(self.message.timestamp(), Timestamp::LogAppendTime(_));
         rules.convert(
             record,
             (self.message.partition(), self.origin),
-            has_append_time,
+            self.has_append_time(),
         )
     }
 }
@@ -137,7 +144,11 @@ struct Transfer<'r, 's> {
 
 /// Pulls until the session must end.
 pub(super) async fn run(session: &mut Session<'_>, worker: &mut Worker<'_>) -> anyhow::Result<()> {
-    let rules = Rules::new(&session.settings.pull, &session.state);
+    let rules = Rules::new(
+        &session.settings.pull,
+        &session.state,
+        session.aliases.clone(),
+    );
     loop {
         // After a seek, a reader could still report its old position.
         let offsets: BTreeMap<_, _> = (0..)
@@ -171,6 +182,14 @@ impl Transfer<'_, '_> {
             if refreshed_at.elapsed() >= REFRESH_EVERY {
                 if !self.refresh().await? {
                     break;
+                }
+                match self.session.request(control) {
+                    Some(request) if request.action() == pb::JobAction::Seek => break,
+                    Some(request) => {
+                        Box::pin(redrive::attempt(self.session, self.rules, &request, worker))
+                            .await?;
+                    }
+                    None => {}
                 }
                 self.session.report(worker, is_paused);
                 if self.session.cursors.iter().any(Cursor::needs_reader) {
@@ -257,7 +276,7 @@ impl Transfer<'_, '_> {
         {
             let message = match polled {
                 Ok(message) => message,
-                Err(error) => return Ok(Some(error).filter(|error| !inbox::is_transient(error))),
+                Err(error) => return Ok(Some(error).filter(|error| !is_transient(error))),
             };
             let (index, origin) = (
                 usize::try_from(message.partition())?,
@@ -364,24 +383,16 @@ impl Transfer<'_, '_> {
                 queue.ack(cursor, 1, None);
                 continue;
             }
-            let letter = |record| {
-                let mut batch = Batch::default();
-                batch.push(
-                    &self
-                        .rules
-                        .dead_letter(record, (index, entry.origin), &why, now_ms()),
-                    0,
-                );
-                batch.finish()
+            let letter = Letter {
+                record: inbox::record(&entry.message).unwrap_or_default(),
+                partition: index,
+                origin: entry.origin,
+                has_append_time: entry.has_append_time(),
+                id: self.rules.id((index, entry.origin)),
             };
-            let mut outcome = sink
-                .send_dead_letter(letter(
-                    inbox::record(&entry.message, entry.origin).unwrap_or_default(),
-                ))
+            let outcome = sink
+                .send_dead_letter(letter, (&self.rules.inbox, &why), None)
                 .await?;
-            if matches!(outcome, Outcome::Refused(..)) {
-                outcome = sink.send_dead_letter(letter(Record::default())).await?;
-            }
             match outcome {
                 Outcome::Stored(_) => {
                     self.session.state.dead_letters += 1;

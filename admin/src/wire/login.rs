@@ -29,7 +29,13 @@ pub(super) async fn log_in(
             scram: None,
             user,
             password,
-        } => authenticate(connection, format!("\0{user}\0{}", password.expose())).await?,
+        } => {
+            authenticate(
+                connection,
+                format!("\0{user}\0{}", password.current().expose()),
+            )
+            .await?
+        }
         Login::Password {
             scram: Some(hash),
             user,
@@ -38,7 +44,7 @@ pub(super) async fn log_in(
             let client = scram::Client::new(*hash, user);
             let challenge = authenticate(connection, client.first()).await?;
             let (proof, signature) = client
-                .last(&challenge.auth_bytes, password.expose())
+                .last(&challenge.auth_bytes, password.current().expose())
                 .with_context(|| {
                     format!("{} sent a malformed SCRAM challenge", connection.endpoint())
                 })?;

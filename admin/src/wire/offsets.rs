@@ -59,7 +59,8 @@ impl Cluster {
         }
     }
 
-    async fn list_offsets(
+    /// Asks once for what [`Self::offsets`] returns, and does not wait for new leaders.
+    pub(crate) async fn list_offsets(
         &mut self,
         asked: &[(TopicPartition, i64)],
     ) -> anyhow::Result<HashMap<TopicPartition, Result<i64, Code>>> {

@@ -176,6 +176,14 @@ pub fn problems(broker: &Broker) -> Vec<Problem> {
             Reason::ForwardJobWaits
         };
         found.extend(waits.map(|why| problem(reason, id, why)));
+        if status.has_new_dead_letters && broker.metadata.image().has_level(Level::JOB_REQUESTS) {
+            let why = format!(
+                "refused records become dead letters, of which {} are open; see chronosctl {} status",
+                status.open_dead_letters(),
+                status.job.options.direction()
+            );
+            found.push(problem(Reason::JobDeadLetters, id, why));
+        }
     }
     if broker.share_state().has_queue_level() {
         for (group, partition, parked) in broker.shares.context.problems() {

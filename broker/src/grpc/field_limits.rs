@@ -59,6 +59,7 @@ const BYTES_MAX: [(usize, &[&str]); 4] = [
             "client_settings",
             "group_id",
             "group_ids",
+            "message",
             "problem",
             "reason",
             "remove_headers",
@@ -66,9 +67,10 @@ const BYTES_MAX: [(usize, &[&str]); 4] = [
             "set_aside_reason",
             "settings",
             "token",
+            "warnings",
         ],
     ),
-    (1_048_576, &["key", "page_token", "value"]),
+    (1_048_576, &["key", "page_token", "value", "worker_state"]),
     (4_000_000, &["resume_token"]),
 ];
 
@@ -90,6 +92,7 @@ const ENTRIES_MAX: [(usize, &[&str]); 2] = [
             "settings",
             "states",
             "types",
+            "warnings",
         ],
     ),
     (

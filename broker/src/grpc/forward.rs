@@ -1,19 +1,21 @@
-//! `ForwardService` and `PullService`: checks requests, and converts jobs to messages. [`jobs::forward`] manages the jobs.
+//! `ForwardService` and `PullService`: checks requests. [`jobs::forward`] manages the jobs.
 
-use std::{collections::BTreeMap, sync::Arc};
+mod messages;
+
+use std::sync::Arc;
 
 use data_plane::Broker;
-use jobs::forward::{ForwardError, JobStatus, PartitionReport, Report, Worker};
-use metadata::MetadataError;
+use jobs::forward::ForwardError;
+use metadata::{JobAction, MetadataError};
 use partition::Slot;
 use proto::admin::v1 as pb;
-use settings::{ForwardOptions, PullOptions};
-use storage::units::{PartitionKey, TimestampMs, TopicId};
+use settings::ForwardOptions;
+use storage::units::{PartitionKey, TimestampMs};
 use tonic::{Code, Request, Response, Status};
 
+use self::messages::{read_options, read_pull, report, to_proto};
 use super::{
     access::caller_of,
-    conversions,
     errors::{self, invalid, status},
     pages, run_blocking,
 };
@@ -32,6 +34,17 @@ impl Service {
         let jobs = self.broker.forward_jobs.clone();
         let job = run_blocking(move || jobs.get(&id)).await?;
         Ok(Some(to_proto(&job.map_err(|error| to_status(&error))?)))
+    }
+
+    /// Returns the job, and the id of its new request.
+    async fn request(
+        &self,
+        id: String,
+        action: JobAction,
+    ) -> Result<(Option<pb::ForwardJob>, i64), Status> {
+        let requested = self.broker.forward_jobs.request(&id, action).await;
+        let request_id = requested.map_err(|error| to_status(&error))?;
+        Ok((self.job(id).await?, request_id))
     }
 
     async fn set_paused(&self, id: String, paused: bool) -> Result<Option<pb::ForwardJob>, Status> {
@@ -145,6 +158,40 @@ impl pb::forward_service_server::ForwardService for Service {
         Ok(Response::new(pb::ResumeForwardJobResponse { job }))
     }
 
+    async fn seek_forward_job(
+        &self,
+        request: Request<pb::SeekForwardJobRequest>,
+    ) -> Result<Response<pb::SeekForwardJobResponse>, Status> {
+        let pb::SeekForwardJobRequest { job_id, time } = request.into_inner();
+        // A request without a time would go to the beginning.
+        if time < -2 || time == 0 {
+            let why = "must be -1 for the end, -2 for the beginning, or epoch milliseconds";
+            return Err(invalid("time", why));
+        }
+        let (job, request_id) = self.request(job_id, JobAction::Seek(time)).await?;
+        Ok(Response::new(pb::SeekForwardJobResponse {
+            job,
+            request_id,
+        }))
+    }
+
+    async fn redrive_forward_job(
+        &self,
+        request: Request<pb::RedriveForwardJobRequest>,
+    ) -> Result<Response<pb::RedriveForwardJobResponse>, Status> {
+        let pb::RedriveForwardJobRequest { job_id, discard } = request.into_inner();
+        let action = if discard {
+            JobAction::Discard
+        } else {
+            JobAction::Redrive
+        };
+        let (job, request_id) = self.request(job_id, action).await?;
+        Ok(Response::new(pb::RedriveForwardJobResponse {
+            job,
+            request_id,
+        }))
+    }
+
     async fn delete_forward_job(
         &self,
         request: Request<pb::DeleteForwardJobRequest>,
@@ -177,7 +224,10 @@ impl pb::pull_service_server::PullService for Service {
         let options = read_pull(options.unwrap_or_default());
         let state = self.broker.forward_jobs.pull_state(&job_id, &options);
         let state = state.map_err(|error| to_status(&error))?;
+        let aliases = Arc::clone(&self.broker.config.get().schedule_header_aliases);
+        let names = aliases.iter().map(|alias| alias.name.clone()).collect();
         Ok(Response::new(pb::GetPullStateResponse {
+            header_aliases: Some(pb::HeaderAliases { names }),
             version: state.version,
             value: state.value.clone(),
             accept_duplicates: state.accepts_duplicates,
@@ -234,151 +284,6 @@ impl pb::pull_service_server::PullService for Service {
             // All leaders get this time, so it must have passed also if the clock of this node is fast.
             time_ms: broker.now().0,
         }))
-    }
-}
-
-fn read_pull(options: pb::PullOptions) -> PullOptions {
-    PullOptions {
-        drops_overdue: (options.overdue() != pb::OverdueAction::Unspecified)
-            .then(|| options.overdue() == pb::OverdueAction::Drop),
-        inbox: options.inbox,
-        topic: options.topic,
-        back: options.back,
-        start: options.start,
-        waits_for_inbox: options.wait_for_inbox,
-        key_is_schedule_key: options.key_is_schedule_key,
-    }
-}
-
-fn pull_to_proto(options: PullOptions) -> pb::PullOptions {
-    let overdue = match options.drops_overdue {
-        None => pb::OverdueAction::Unspecified,
-        Some(false) => pb::OverdueAction::Deliver,
-        Some(true) => pb::OverdueAction::Drop,
-    };
-    pb::PullOptions {
-        inbox: options.inbox,
-        topic: options.topic,
-        back: options.back,
-        start: options.start,
-        overdue: overdue.into(),
-        wait_for_inbox: options.waits_for_inbox,
-        key_is_schedule_key: options.key_is_schedule_key,
-    }
-}
-
-fn report(request: pb::ReportForwardProgressRequest) -> Result<Report, Status> {
-    let worker = request.worker.unwrap_or_default();
-    if worker.worker_id.is_empty() {
-        return Err(invalid("worker.worker_id", "this field is required"));
-    }
-    let started_ms = match &worker.start_time {
-        Some(time) => conversions::to_wall_ms("worker.start_time", time)?,
-        None => 0,
-    };
-    let created = request.job_create_time.as_ref();
-    let created = created.ok_or_else(|| invalid("job_create_time", "this field is required"))?;
-    let partitions = request.partitions.into_iter().map(|partition| {
-        let topic: Result<TopicId, _> = partition.topic_id.parse();
-        Ok(PartitionReport {
-            topic: topic.map_err(|_| invalid("partitions.topic_id", "is not a UUID"))?,
-            partition: partition.partition,
-            next: partition.next_offset,
-            leader_epoch: partition.leader_epoch,
-            problem: partition.problem,
-        })
-    });
-    Ok(Report {
-        worker: Worker {
-            id: worker.worker_id,
-            host: worker.host,
-            process_id: worker.process_id,
-            started_ms,
-        },
-        job_created_ms: conversions::to_wall_ms("job_create_time", created)?,
-        problem: request.problem,
-        pull: request.pull,
-        records: u64::try_from(request.records).unwrap_or(0),
-        earlier_records: request
-            .earlier_records
-            .and_then(|records| u64::try_from(records).ok()),
-        partitions: partitions.collect::<Result<_, Status>>()?,
-    })
-}
-
-fn read_options(options: pb::ForwardJobOptions) -> ForwardOptions {
-    ForwardOptions {
-        topics: options.topics,
-        bootstrap_servers: options.bootstrap_servers,
-        topic_prefix: options.topic_prefix,
-        all_records: options.all_records,
-        dead_letter_topic: options.dead_letter_topic,
-        client_settings: options.client_settings,
-        pull: options.pull.map(read_pull),
-        at_least_once: options.at_least_once,
-        external_worker: options.external_worker,
-    }
-}
-
-fn options_to_proto(options: &ForwardOptions) -> pb::ForwardJobOptions {
-    let options = options.without_secrets();
-    pb::ForwardJobOptions {
-        topics: options.topics,
-        bootstrap_servers: options.bootstrap_servers,
-        topic_prefix: options.topic_prefix,
-        all_records: options.all_records,
-        dead_letter_topic: options.dead_letter_topic,
-        client_settings: BTreeMap::from_iter(options.client_settings),
-        pull: options.pull.map(pull_to_proto),
-        at_least_once: options.at_least_once,
-        external_worker: options.external_worker,
-    }
-}
-
-fn to_proto(status: &JobStatus) -> pb::ForwardJob {
-    let job = &status.job;
-    let state = if job.is_paused {
-        pb::ForwardJobState::Paused
-    } else {
-        pb::ForwardJobState::Running
-    };
-    let worker = status.worker.as_ref().map(|worker| pb::ForwardWorker {
-        worker_id: worker.id.clone(),
-        host: worker.host.clone(),
-        process_id: worker.process_id,
-        start_time: Some(conversions::timestamp(worker.started_ms)),
-    });
-    let partitions = status.partitions.iter();
-    let partitions = partitions.map(|partition| pb::ForwardPartition {
-        topic: partition.topic.clone(),
-        topic_id: partition.key.topic.to_string(),
-        partition: partition.key.index,
-        next_offset: partition.next.map(|next| next.0),
-        leader_epoch: partition.leader_epoch,
-        end_offset: partition.end.0,
-        leader_id: partition.is_counted.then_some(status.node),
-        problem: partition.problem.clone(),
-    });
-    let lag = status.lag.map(|lag| {
-        let ms = i64::try_from(lag.as_millis()).unwrap_or(i64::MAX);
-        conversions::duration(ms)
-    });
-    pb::ForwardJob {
-        job_id: job.id.clone(),
-        options: Some(options_to_proto(&job.options)),
-        state: state.into(),
-        problem: status.problem.clone(),
-        in_settings: job.in_settings,
-        create_time: Some(conversions::timestamp(job.created_ms)),
-        node_id: status.node,
-        worker,
-        records: conversions::to_i64(status.records),
-        behind: status.behind,
-        pull: status.pull.clone(),
-        deliveries_wait: status.deliveries_wait,
-        retained_bytes: conversions::to_i64(status.retained_bytes),
-        partitions: partitions.collect(),
-        lag,
     }
 }
 

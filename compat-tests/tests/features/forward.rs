@@ -376,7 +376,7 @@ async fn mistakes_are_explained_and_other_partitions_go_on() -> anyhow::Result<(
     worker.logs("late-0 is forwarded again").await?;
     kafka.has_values("late", &["h"]).await?;
 
-    // A second worker takes over. It sends the refused records elsewhere.
+    // A second worker takes over. It sends the refused record elsewhere, and still waits for the missing topic.
     let mut first = worker;
     let arguments = ["good", "small", "missing", "--dead-letter-topic", "dead"];
     let second = start("second", &arguments)?;
@@ -386,9 +386,9 @@ async fn mistakes_are_explained_and_other_partitions_go_on() -> anyhow::Result<(
     ensure!(first.wait().await?.code() == Some(1));
     first.logs("another worker has taken over").await?;
     let dead = contents(&to, "dead", 1)?.remove(0);
-    let mut values: Vec<_> = dead.iter().flat_map(|record| &record.value).collect();
-    values.sort_unstable();
-    assert_eq!(values, [b"b".as_slice(), large.as_bytes()]);
+    let values: Vec<_> = dead.iter().flat_map(|record| &record.value).collect();
+    assert_eq!(values, [large.as_bytes()]);
+    second.logs("missing-0 is not forwarded from").await?;
 
     // A topic that is deleted and created again.
     client::delete_topic(&node.kafka, "good").await?;

@@ -175,6 +175,16 @@ fn forward(caller: &Caller<'_>) {
     let paused = caller.ask("ForwardService/PauseForwardJob", of_job());
     assert_eq!(paused["job"]["state"], "FORWARD_JOB_STATE_PAUSED");
     caller.ask("ForwardService/ResumeForwardJob", of_job());
+    caller.ask("ForwardService/RedriveForwardJob", of_job());
+    let moved = caller.ask(
+        "ForwardService/SeekForwardJob",
+        json!({"jobId": "f", "time": -2}),
+    );
+    assert_eq!(
+        moved["job"]["request"]["action"], "JOB_ACTION_SEEK",
+        "{moved}"
+    );
+    caller.refused("ForwardService/RedriveForwardJob", of_job(), "JOB_CONFLICT");
     let listed = caller.ask("ForwardService/ListForwardJobs", json!({}));
     assert_eq!(listed["jobs"][0]["jobId"], "f", "{listed}");
     caller.ask("ForwardService/DeleteForwardJob", of_job());

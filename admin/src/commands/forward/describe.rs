@@ -1,5 +1,7 @@
 //! Prints jobs, without their client settings, which may be secret.
 
+use std::slice;
+
 use output::Format;
 use proto::admin::v1 as pb;
 use serde::Serialize;
@@ -37,12 +39,21 @@ pub(super) struct Described {
     #[serde(skip_serializing_if = "Option::is_none")]
     dead_letters: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
+    open_dead_letters: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    open_request: Option<&'static str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    last_outcome: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     deliveries_wait: Option<bool>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     warnings: Vec<String>,
     worker_host: Option<String>,
     worker_process_id: Option<i64>,
     partitions: Vec<PartitionRow>,
+    /// The way back of a pull job.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    back: Option<Box<Self>>,
 }
 
 #[derive(Serialize)]
@@ -55,24 +66,70 @@ struct PartitionRow {
     problem: Option<String>,
 }
 
+/// What the status of pull jobs shows besides them.
+#[derive(Clone, Copy)]
+pub(super) struct Related<'a> {
+    /// All forward jobs. Some are ways back.
+    pub(super) forward_jobs: &'a [pb::ForwardJob],
+    /// Problems of any topics.
+    pub(super) of_topics: &'a [pb::HealthProblem],
+}
+
+impl<'a> Related<'a> {
+    fn way_back(self, job: &pb::ForwardJob) -> Option<&'a pb::ForwardJob> {
+        let id = back_id(job.options.as_ref()?)?;
+        self.forward_jobs.iter().find(|other| other.job_id == id)
+    }
+
+    /// Returns the jobs, each with its way back behind it.
+    fn with_ways_back(self, jobs: &'a [pb::ForwardJob]) -> Vec<&'a pb::ForwardJob> {
+        let mut all: Vec<&pb::ForwardJob> = Vec::new();
+        for job in jobs
+            .iter()
+            .flat_map(|job| [Some(job), self.way_back(job)])
+            .flatten()
+        {
+            // Several pull jobs can share one.
+            if all.iter().all(|known| known.job_id != job.job_id) {
+                all.push(job);
+            }
+        }
+        all
+    }
+
+    fn describe(self, job: &pb::ForwardJob) -> Described {
+        Described {
+            warnings: warnings(job, self.of_topics),
+            back: self.way_back(job).map(|back| Box::new(describe(back))),
+            ..describe(job)
+        }
+    }
+
+    /// Prints the sentences below the tables.
+    fn print_notes(self, job: &pb::ForwardJob) {
+        let all = problems(job)
+            .into_iter()
+            .chain(dead_letters(job))
+            .chain(request(job));
+        all.chain(warnings(job, self.of_topics))
+            .for_each(|note| output::text(&note));
+    }
+}
+
 /// Prints a table of jobs, and a sentence for each problem.
 pub(super) fn jobs(
     format: Format,
     jobs: &[pb::ForwardJob],
-    of_topics: &[pb::HealthProblem],
+    related: Related<'_>,
 ) -> anyhow::Result<()> {
     if !format.is_for_people() {
-        let described = jobs.iter().map(|job| with_warnings(job, of_topics));
+        let described = jobs.iter().map(|job| related.describe(job));
         return output::rows(format, &described.collect::<Vec<_>>());
     }
-    output::rows(format, &jobs.iter().map(row).collect::<Vec<_>>())?;
-    for problem in jobs
-        .iter()
-        .flat_map(problems)
-        .chain(jobs.iter().filter_map(dead_letters))
-        .chain(jobs.iter().flat_map(|job| warnings(job, of_topics)))
-    {
-        output::text(&problem);
+    let jobs = related.with_ways_back(jobs);
+    output::rows(format, &jobs.iter().map(|job| row(job)).collect::<Vec<_>>())?;
+    for job in jobs {
+        related.print_notes(job);
     }
     Ok(())
 }
@@ -81,25 +138,27 @@ pub(super) fn jobs(
 pub(super) fn job(
     format: Format,
     job: &pb::ForwardJob,
-    of_topics: &[pb::HealthProblem],
+    related: Related<'_>,
 ) -> anyhow::Result<()> {
     if !format.is_for_people() {
-        return output::rows(format, &[with_warnings(job, of_topics)]);
+        return output::rows(format, &[related.describe(job)]);
     }
-    output::rows(format, &[row(job)])?;
-    let partitions = job.partitions.iter().map(|partition| PartitionRow {
-        // Problems are sentences below the table.
-        problem: None,
-        ..describe_partition(partition)
-    });
+    let jobs = related.with_ways_back(slice::from_ref(job));
+    output::rows(format, &jobs.iter().map(|job| row(job)).collect::<Vec<_>>())?;
+    let partitions = jobs
+        .iter()
+        .flat_map(|job| &job.partitions)
+        .map(|partition| PartitionRow {
+            // Problems are sentences below the table.
+            problem: None,
+            ..describe_partition(partition)
+        });
     output::rows(format, &partitions.collect::<Vec<_>>())?;
-    for problem in problems(job)
-        .into_iter()
-        .chain(missing_topics(job))
-        .chain(dead_letters(job))
-        .chain(warnings(job, of_topics))
-    {
-        output::text(&problem);
+    for job in jobs {
+        related.print_notes(job);
+        missing_topics(job)
+            .chain(last_outcome(job))
+            .for_each(|note| output::text(&note));
     }
     Ok(())
 }
@@ -108,11 +167,10 @@ pub(super) fn pull_options(job: &pb::ForwardJob) -> Option<&pb::PullOptions> {
     job.options.as_ref()?.pull.as_ref()
 }
 
-fn with_warnings(job: &pb::ForwardJob, of_topics: &[pb::HealthProblem]) -> Described {
-    Described {
-        warnings: warnings(job, of_topics),
-        ..describe(job)
-    }
+/// Returns the name of the forward job that writes the records of a pull job back.
+pub(super) fn back_id(options: &pb::ForwardJobOptions) -> Option<String> {
+    let pull = options.pull.as_ref().filter(|pull| pull.back)?;
+    Some(format!("{}.back", pull.topic))
 }
 
 /// Returns the sentences about the deliveries and cancels of a pull job. `of_topics` has problems of any topics.
@@ -137,19 +195,69 @@ fn warnings(job: &pb::ForwardJob, of_topics: &[pb::HealthProblem]) -> Vec<String
             problem.message
         )
     });
-    let all = of_wait.into_iter().chain(of_topic);
+    let of_worker = job.pull.iter().flat_map(|pull| pull.warnings.clone());
+    let all = of_wait.into_iter().chain(of_topic).chain(of_worker);
     all.map(|warning| format!("job {}: {warning}", job.job_id))
         .collect()
 }
 
+/// Returns the numbers of all dead letters and of the open ones. A worker of release 0.3.0 counts only those of a pull job.
+fn dead_letter_counts(job: &pb::ForwardJob) -> Option<(u64, u64)> {
+    let of_summary =
+        (job.summary.as_ref()).map(|summary| (summary.dead_letters, summary.open_dead_letters));
+    of_summary.or(job
+        .pull
+        .as_ref()
+        .map(|pull| (pull.dead_letters, pull.dead_letters)))
+}
+
 fn dead_letters(job: &pb::ForwardJob) -> Option<String> {
-    let (id, count) = (&job.job_id, job.pull.as_ref()?.dead_letters);
-    (count > 0).then(|| {
-        format!(
-            "job {id}: refused records: {count}; `chronosctl consume {}` shows them",
-            common::pull_dead_letter_topic(id)
-        )
+    let (id, options) = (&job.job_id, job.options.as_ref()?);
+    let (_, open) = dead_letter_counts(job).filter(|(_, open)| *open > 0)?;
+    let (place, command) = match options.pull {
+        Some(_) => (
+            format!(
+                "`chronosctl consume {}` shows them",
+                common::pull_dead_letter_topic(id)
+            ),
+            "pull",
+        ),
+        None => (
+            format!(
+                "they are in the topic {} of the target",
+                options.dead_letter_topic
+            ),
+            "forward",
+        ),
+    };
+    Some(format!(
+        "job {id}: refused records: {open}; {place}. Fix the cause, and run `chronosctl {command} redrive {id}`, or add --discard"
+    ))
+}
+
+/// Returns the word for the request that is not done.
+fn open_request(job: &pb::ForwardJob) -> Option<&'static str> {
+    Some(match job.request?.action() {
+        pb::JobAction::Seek => "seek",
+        pb::JobAction::Redrive | pb::JobAction::Discard | pb::JobAction::Unspecified => "redrive",
     })
+}
+
+fn request(job: &pb::ForwardJob) -> Option<String> {
+    Some(format!(
+        "job {}: a {} is not done yet",
+        job.job_id,
+        open_request(job)?
+    ))
+}
+
+fn last_outcome(job: &pb::ForwardJob) -> Option<String> {
+    let outcome = job.summary.as_ref()?.outcome.as_ref()?;
+    let at = output::local_time(outcome.request_id);
+    Some(format!(
+        "job {}: request of {at}: {}",
+        job.job_id, outcome.message
+    ))
 }
 
 /// Returns the sentence for a job that works.
@@ -257,7 +365,12 @@ pub(super) fn describe(job: &pb::ForwardJob) -> Described {
         behind: job.behind,
         lag_ms: job.lag.as_ref().map(duration_ms),
         retained_bytes: job.retained_bytes,
-        dead_letters: job.pull.as_ref().map(|pull| pull.dead_letters),
+        dead_letters: dead_letter_counts(job).map(|(all, _)| all),
+        open_dead_letters: dead_letter_counts(job).map(|(_, open)| open),
+        open_request: open_request(job),
+        last_outcome: (job.summary.as_ref())
+            .and_then(|summary| Some(summary.outcome.clone()?.message)),
+        back: None,
         deliveries_wait: pull_options(job).map(|_| job.deliveries_wait),
         warnings: Vec::new(),
         worker_host: worker.map(|worker| worker.host.clone()),

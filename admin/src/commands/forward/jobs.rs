@@ -18,9 +18,17 @@ pub(super) async fn status(
     (direction, of_topics): (Direction, &[pb::HealthProblem]),
     job: Option<String>,
 ) -> anyhow::Result<ExitCode> {
+    let forward_jobs = match direction {
+        Direction::Pull => list(&mut client, Direction::Forward).await?,
+        Direction::Forward => Vec::new(),
+    };
+    let related = describe::Related {
+        forward_jobs: &forward_jobs,
+        of_topics,
+    };
     match job {
-        Some(_) => describe::job(format, &find(&mut client, direction, job).await?, of_topics)?,
-        None => describe::jobs(format, &list(&mut client, direction).await?, of_topics)?,
+        Some(_) => describe::job(format, &find(&mut client, direction, job).await?, related)?,
+        None => describe::jobs(format, &list(&mut client, direction).await?, related)?,
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -70,7 +78,7 @@ pub(super) async fn stop(
     };
     let caveat = match pull_options(&job) {
 Some(pull) if pull.back => format!(". The forward job {}.back keeps writing the held records back", pull.topic),
-_ if job.options.as_ref().is_some_and(|options| options.at_least_once) => ", but only on the node that ran its worker: on another one, it forwards everything again".into(),
+None if job.options.as_ref().is_some_and(|options| options.at_least_once) => ", but only on the node that ran its worker: on another one, it forwards everything again".into(),
 _ => String::new(),
 };
     if job.deliveries_wait && confirm::is_possible() {
@@ -106,7 +114,7 @@ pub(super) async fn delete(client: &mut Client, job: &pb::ForwardJob) -> anyhow:
     answer.map(drop).map_err(grpc::to_error)
 }
 
-async fn find(
+pub(super) async fn find(
     client: &mut Client,
     direction: Direction,
     given: Option<String>,

@@ -3,6 +3,7 @@
 mod describe;
 mod jobs;
 pub(super) mod pull;
+mod request;
 mod run;
 mod start;
 mod worker;
@@ -14,6 +15,7 @@ use output::Format;
 use proto::admin::v1::{self as pb, forward_service_client::ForwardServiceClient};
 
 use self::describe::pull_options;
+use self::request::{RedriveArgs, SeekArgs};
 pub use self::{run::RunArgs, start::StartArgs};
 use crate::{
     endpoint::Endpoint,
@@ -45,6 +47,10 @@ pub enum ForwardCommand {
         /// The job's name [default: default, or the only job]
         job: Option<String>,
     },
+    /// Let a job continue at another time: it skips records, or forwards them again
+    Seek(SeekArgs),
+    /// Send the open dead letters of a job again
+    Redrive(RedriveArgs),
     /// Stop a job and delete it; `start` with the same name and target continues where it was
     Stop {
         /// The job's name [default: default, or the only job]
@@ -82,6 +88,12 @@ pub(super) async fn run(
             )
             .await?;
             start::print(&mut client, format, job).await
+        }
+        ForwardCommand::Seek(args) => {
+            request::seek(connect().await?, format, direction, args).await
+        }
+        ForwardCommand::Redrive(args) => {
+            request::redrive(connect().await?, format, direction, args).await
         }
         ForwardCommand::Stop { job } => jobs::stop(connect().await?, format, direction, job).await,
     }

@@ -6,6 +6,7 @@ use anyhow::{Context, bail, ensure};
 use clap::Args;
 use output::Format;
 use proto::admin::v1 as pb;
+use security::client_settings::PARTITIONER;
 use serde::Serialize;
 use tokio::sync::watch;
 
@@ -124,7 +125,7 @@ pub(super) async fn run(
     settings.check()?;
     let assignment = Assignment {
         topics: settings.topics.iter().cloned().collect(),
-        is_paused: false,
+        ..Assignment::default()
     };
     let control = Control {
         stop: Arc::default(),
@@ -186,6 +187,7 @@ fn settings(
         routing: Routing {
             prefix: options.topic_prefix.clone(),
             all_records: options.all_records,
+            has_partitioner: options.client_settings.contains_key(PARTITIONER),
         },
         client: ClientSettings::read(&client, |name| std::env::var(name).ok())?,
         dead_letter_topic: Some(dead_letter_topic).filter(|topic| !topic.is_empty()),

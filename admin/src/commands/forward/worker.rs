@@ -50,6 +50,8 @@ pub(super) async fn run_job(
                 return Err(error);
             }
             Ok(Some(End::Changed)) => {
+                // With another mode, the next worker continues at the progress that the node knows.
+                reporter.end(String::new()).await;
                 output::warn(&format!("the options of the job {name} have changed"));
             }
             Ok(Some(End::Deleted)) if direction == Direction::Pull => {

@@ -64,8 +64,9 @@ admin/src/commands/demo.rs: value offset due_ms arrived_ms lateness_ms
 admin/src/commands/dlq/list.rs: position state time timestamp_ms? ..letter ..content
 admin/src/commands/dlq/redrive.rs: redriven unfinished removed too_many refused skipped already_redriven
 admin/src/commands/forward/describe.rs: job topics from? to state records behind lag
-admin/src/commands/forward/describe.rs: job topics from? to state problem records behind lag_ms retained_bytes dead_letters? deliveries_wait? warnings? worker_host worker_process_id partitions
+admin/src/commands/forward/describe.rs: job topics from? to state problem records behind lag_ms retained_bytes dead_letters? open_dead_letters? open_request? last_outcome? deliveries_wait? warnings? worker_host worker_process_id partitions back?
 admin/src/commands/forward/describe.rs: topic partition next_offset end_offset problem?
+admin/src/commands/forward/request.rs: job done message open_dead_letters
 admin/src/commands/forward/run.rs: topics to job all_records exactly_once
 admin/src/commands/group/control.rs: topic position state failed_tries until until_ms?
 admin/src/commands/group/describe.rs: group type protocol state coordinator assignor members lag
@@ -106,11 +107,15 @@ admin/src/commands/txn/find_hanging.rs: topic partition producer_id producer_epo
 admin/src/commands/txn/list.rs: transactional_id coordinator producer_id state
 admin/src/commands/user.rs: user mechanisms
 admin/src/commands/version.rs: program version commit rustc profile data_format kafka
-admin/src/pull/state.rs: cluster_id inbox_id topic_id job_created_ms start dead_letters goes_back drops_before drops_below delivers_before? partitions
+admin/src/pull/state.rs: cluster_id inbox_id topic_id job_created_ms start dead_letters goes_back drops_before drops_below delivers_before? partitions redriven_below? redrive? outcome?
 admin/src/pull/state.rs: mark sent_since earlier
 admin/src/pull/state.rs: next last own
 admin/src/pull/state.rs: offset epoch timestamp
 admin/src/job/progress.rs: next_offset topic_id leader_epoch? epoch_start? last_timestamp?
+admin/src/job/request.rs: request_id has_failed message
+admin/src/job/request.rs: request_id ends dead_letters sent superseded discarded open reason
+admin/src/forward/ledger.rs: version is_ahead_of_target has_moved dead_letters open_dead_letters dead_letter_topic last_redriven redrive outcome
+admin/src/forward/ledger.rs: offset timestamp
 admin/src/forward/progress.rs: worker
 admin/src/contexts.rs: current contexts
 admin/src/contexts.rs: bootstrap admin command_config

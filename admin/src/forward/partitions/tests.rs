@@ -34,7 +34,7 @@ fn stored(id: u128, next_offset: i64) -> Stored {
     };
     Stored {
         partitions: [(place(0), progress)].into(),
-        owner: None,
+        ..Stored::default()
     }
 }
 
@@ -116,14 +116,17 @@ fn missing_records_are_reported() {
     assert_eq!(positions(&partitions), [9]);
     partitions.revalidate_start_offsets();
     let restored = partitions.start(&place(0), bounds(0, 3), None).unwrap();
-    assert!(restored.contains("ends at 3"), "{restored}");
+    assert!(
+        restored.contains("ends at 3") && restored.ends_with("up to 3 records may repeat"),
+        "{restored}"
+    );
     partitions.abort();
     assert_eq!(
         positions(&partitions),
-        [3],
-        "new records have these offsets"
+        [0],
+        "new records can have these offsets"
     );
-    assert_eq!(partitions.uncommitted()[0].1.next_offset, 3);
+    assert_eq!(partitions.uncommitted()[0].1.next_offset, 0);
     partitions.commit();
     assert!(partitions.uncommitted().is_empty());
 }
@@ -258,6 +261,23 @@ fn a_restored_log_that_has_grown_again_is_forwarded_from_the_progress_of_the_bac
     damaged.revalidate_start_offsets();
     damaged.start(&place(0), bounds(0, 100), None);
     assert_eq!(positions(&damaged), [60]);
+}
+
+#[test]
+fn another_log_is_forwarded_from_its_start_if_the_node_has_no_progress() {
+    let mut stored = stored(1, 60);
+    stored.partitions.get_mut(&place(0)).unwrap().last_timestamp = Some(7);
+    let mut partitions = Partitions::new(stored);
+    partitions.update(&topics(1, 1));
+    assert_eq!(partitions.start(&place(0), bounds(20, 100), None), None);
+    assert_eq!(partitions.confirmed(&place(0)), None);
+    assert_eq!(partitions.unconfirmed_last(&place(0)), Some(59));
+    let warning = partitions.compare_last(&place(0), 59, Some(8)).unwrap();
+    assert!(
+        warning.ends_with("up to 40 records may repeat"),
+        "{warning}"
+    );
+    assert_eq!(positions(&partitions), [20]);
 }
 
 #[test]

@@ -6,10 +6,13 @@ use rdkafka::error::{KafkaError, RDKafkaErrorCode as Code};
 use tokio::time::Instant;
 
 use super::{Catalog, Failure, Session};
-use crate::wire::{TopicInfo, TopicPartition};
+use crate::{
+    forward::redrive,
+    wire::{TopicInfo, TopicPartition},
+};
 
 impl Session<'_, '_> {
-    /// Looks for new topics and partitions, and stores the progress of skipped records.
+    /// Looks for new topics and partitions, stores the progress of skipped records, and continues a redrive.
     pub(super) fn refresh(&mut self) -> Result<(), Failure> {
         self.refreshed_at = Some(Instant::now());
         self.commit()?;
@@ -21,6 +24,13 @@ impl Session<'_, '_> {
         }
         if let Some(topics) = self.ask(Catalog::topics) {
             self.update(topics);
+            if let Some(request) = self.worker.redrive() {
+                self.worker
+                    .attempt(&mut self.target, &request, |worker, target| {
+                        redrive::next_round(worker, target, &request, &self.topics)
+                    })?;
+                self.refreshed_at = Some(Instant::now());
+            }
         }
         Ok(())
     }
@@ -131,6 +141,8 @@ impl Session<'_, '_> {
                 | Code::Resolve
                 | Code::OperationTimedOut,
             ) => {}
+            // A new consumer gets the password that the file has now.
+            Some(Code::Authentication | Code::SaslAuthenticationFailed) => self.must_renew = true,
             // The log does not have the next offset, or the topic is gone: `update` finds out.
             Some(
                 Code::AutoOffsetReset

@@ -6,6 +6,7 @@ use rdkafka::{
     ClientConfig,
     producer::{BaseProducer, Producer},
 };
+use security::client_settings::PARTITIONER;
 use tokio::runtime::Handle;
 use uuid::Uuid;
 
@@ -44,10 +45,9 @@ pub(in crate::forward) struct Claim {
 impl<'a> Connection<'a> {
     fn config(&self) -> ClientConfig {
         let mut config = self.client.config(self.bootstrap);
-        config
-            .set("partitioner", "murmur2_random")
-            .set("acks", "all");
+        config.set("acks", "all");
         for (key, value) in [
+            (PARTITIONER, "murmur2_random"),
             // The limit is that of the target's topic. But above `socket.request.max.bytes`, Kafka closes the connection without an answer.
             ("message.max.bytes", "100000000"),
             // Larger batches could exceed the max.message.bytes of a topic although each record fits.
@@ -106,7 +106,7 @@ impl<'a> Connection<'a> {
         match target.end_transaction(outage) {
             Err(Failure::Refused(why)) => {
                 return Err(Failure::Final(format!(
-                    "cannot write to the topic {TOPIC}: {why}, or forward with --at-least-once --progress-file FILE"
+                    "cannot write to the topic {TOPIC}: {why}, or forward with --at-least-once"
                 )));
             }
             ended => ended?,

@@ -61,6 +61,8 @@ not_called! {
     list_forward_jobs ListForwardJobsRequest ListForwardJobsResponse
     pause_forward_job PauseForwardJobRequest PauseForwardJobResponse
     resume_forward_job ResumeForwardJobRequest ResumeForwardJobResponse
+    seek_forward_job SeekForwardJobRequest SeekForwardJobResponse
+    redrive_forward_job RedriveForwardJobRequest RedriveForwardJobResponse
     delete_forward_job DeleteForwardJobRequest DeleteForwardJobResponse
 }
 

@@ -165,6 +165,12 @@ impl Command {
     /// Returns the level from which on all nodes can apply the command.
     pub(super) fn level(&self) -> Level {
         match self {
+            Self::ForwardJob(ForwardCommand::Request { .. }) => Level::JOB_REQUESTS,
+            Self::ForwardJob(ForwardCommand::Create { job } | ForwardCommand::Define { job })
+                if job.options.option_of_level_4().is_some() =>
+            {
+                Level::JOB_REQUESTS
+            }
             Self::ForwardJob(ForwardCommand::Create { job } | ForwardCommand::Define { job })
                 if job
                     .options

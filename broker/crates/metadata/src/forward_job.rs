@@ -25,6 +25,54 @@ pub struct ForwardJob {
     pub is_paused: bool,
     /// The progress of the job.
     pub progress: ForwardProgress,
+    /// The last request of an operator. It is done when the summary has its outcome, or a later one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub request: Option<JobRequest>,
+}
+
+/// A request of an operator to the worker of a job.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct JobRequest {
+    /// The time of the request, or a later one if an earlier request has a higher id.
+    pub id: i64,
+    /// What the worker is to do.
+    pub action: JobAction,
+}
+
+/// The kind of a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum JobAction {
+    /// Continue at this timestamp of ListOffsets.
+    Seek(i64),
+    /// Send the open dead letters again.
+    Redrive,
+    /// Give the open dead letters up.
+    Discard,
+}
+
+/// What the workers of a job have done, apart from their progress.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct JobSummary {
+    /// The number of records that have become dead letters.
+    pub dead_letters: u64,
+    /// The number of those that are neither sent again nor discarded.
+    pub open_dead_letters: u64,
+    /// The outcome of the last request that is done.
+    pub outcome: Option<RequestOutcome>,
+    /// A text that only workers read.
+    pub worker_state: String,
+}
+
+/// The outcome of a request.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RequestOutcome {
+    /// The id of the request.
+    pub request_id: i64,
+    /// Whether the request, or a part of it, could not be done.
+    pub has_failed: bool,
+    /// What has happened.
+    pub message: String,
 }
 
 /// How far a forward job is. The target decides where a worker continues; retention needs to know it, too, when the target is away.
@@ -41,9 +89,22 @@ pub struct ForwardProgress {
     /// The leader epoch of the last record before `next`, where it is known.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub leader_epochs: BTreeMap<TopicId, BTreeMap<i32, i32>>,
+    /// The last summary that a worker has reported.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub summary: Option<JobSummary>,
 }
 
 impl ForwardProgress {
+    /// Returns the id of the last request that a worker has done.
+    pub fn last_done(&self) -> Option<i64> {
+        Some(self.summary.as_ref()?.outcome.as_ref()?.request_id)
+    }
+
+    /// Returns whether a worker has done a request. After a restore, the target can know the outcome of a later one.
+    pub fn has_done(&self, request: &JobRequest) -> bool {
+        self.last_done() >= Some(request.id)
+    }
+
     /// Returns the first offset that is not forwarded.
     pub fn next_of(&self, key: PartitionKey) -> Option<Offset> {
         let next = self.next.get(&key.topic)?.get(&key.index)?;
@@ -67,7 +128,7 @@ pub enum ForwardCommand {
     },
     /// Gives a job the options that the settings define. Creates the job if there is none.
     Define {
-        /// The job. An existing one stays paused. If the target, or both topics of a pull job, are the same, it also keeps its creation time and its progress.
+        /// The job. An existing one stays paused. If the target, or both topics of a pull job, are the same, it also keeps its creation time, its progress and its request.
         job: Box<ForwardJob>,
     },
     /// Pauses or resumes a job.
@@ -76,6 +137,13 @@ pub enum ForwardCommand {
         id: String,
         /// Whether the job is to be paused.
         is_paused: bool,
+    },
+    /// Replaces the request of a job.
+    Request {
+        /// The id of the job.
+        id: String,
+        /// The new request.
+        request: JobRequest,
     },
     /// Saves the progress of a job.
     Advance {
@@ -103,6 +171,7 @@ impl fmt::Display for ForwardCommand {
                 is_paused: true,
             } => write!(f, "pause {id:?}"),
             Self::SetPaused { id, .. } => write!(f, "resume {id:?}"),
+            Self::Request { id, request } => write!(f, "request {:?} of {id:?}", request.action),
             Self::Advance { id, .. } => write!(f, "advance {id:?}"),
             Self::Remove { id } => write!(f, "remove {id:?}"),
         }
@@ -133,6 +202,7 @@ impl ForwardCommand {
                     if identity(&known.options) == identity(&job.options) {
                         job.created_ms = known.created_ms;
                         job.progress = known.progress.clone();
+                        job.request = known.request;
                     }
                 }
                 jobs.insert(job.id.clone(), Arc::new(job));
@@ -143,6 +213,13 @@ impl ForwardCommand {
                     return Outcome::NoSuchJob;
                 };
                 Arc::make_mut(job).is_paused = is_paused;
+                Outcome::Done
+            }
+            Self::Request { id, request } => {
+                let Some(job) = jobs.get_mut(&id) else {
+                    return Outcome::NoSuchJob;
+                };
+                Arc::make_mut(job).request = Some(request);
                 Outcome::Done
             }
             Self::Advance {
@@ -181,6 +258,7 @@ mod tests {
             created_ms,
             is_paused: false,
             progress: ForwardProgress::default(),
+            request: None,
         })
     }
 

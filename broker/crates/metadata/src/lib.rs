@@ -40,7 +40,9 @@ pub use cluster_change::Endpoints;
 pub use cluster_change::{Broker, ClusterChange, Member, PartitionChange, REPLICAS};
 pub use command::Command;
 pub use error::{MetadataError, NO_MAJORITY};
-pub use forward_job::{ForwardCommand, ForwardJob, ForwardProgress};
+pub use forward_job::{
+    ForwardCommand, ForwardJob, ForwardProgress, JobAction, JobRequest, JobSummary, RequestOutcome,
+};
 pub use handle::random_uuid;
 pub use handle::{MemberOptions, Metadata, MetadataOptions};
 pub use image::alter;

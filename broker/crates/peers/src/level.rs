@@ -68,6 +68,8 @@ impl Level {
     pub const SCHEDULE_SETTINGS: Self = Self(4);
     /// Deliveries wait until the pull job has read its inbox.
     pub const INBOX_WAITS: Self = Self(4);
+    /// Jobs take requests of operators, report dead letters, and have options for partitioners, the way back and the headers of etf1.
+    pub const JOB_REQUESTS: Self = Self(4);
     /// The level of this release.
     pub const LATEST: Self = Self::CANCELS;
 

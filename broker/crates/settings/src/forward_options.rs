@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use common::is_name_char;
 use security::{
-    client_settings::{HIDDEN, check_name, is_secret},
+    client_settings::{HIDDEN, PARTITIONER, check_name, is_secret},
     secret::is_reference,
 };
 use serde::{Deserialize, Serialize};
@@ -165,7 +165,7 @@ pub struct ForwardOptions {
     pub at_least_once: bool,
     /// Whether the worker runs elsewhere, so that the node does not start it.
     pub external_worker: bool,
-    /// The options of a pull job, which reads the other cluster instead, and has no `topics`.
+    /// The options of a pull job, which reads the other cluster instead, and has no `topics`. It passes the other options to its way back.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pull: Option<PullOptions>,
 }
@@ -193,6 +193,9 @@ pub struct PullOptions {
     /// job has `None` instead of false.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub waits_for_inbox: Option<bool>,
+    /// Whether records get the headers and the key with which the scheduler of etf1 delivers them.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_scheduler_headers: bool,
 }
 
 impl PullOptions {
@@ -226,7 +229,7 @@ impl PullOptions {
             ("pull.inbox", NAME)
         } else if !is_topic(&self.topic) {
             ("pull.topic", NAME)
-        } else if self.back && self.topic == self.inbox {
+        } else if self.back && self.inbox.strip_prefix(&job.topic_prefix) == Some(&self.topic) {
             (
                 "pull.back",
                 "would write the records to the inbox again; name another topic with --into or pull.topic",
@@ -240,14 +243,22 @@ impl PullOptions {
                 "pull.overdue",
                 "old records may be overdue; choose deliver or drop with --overdue or pull.overdue",
             )
-        } else if (ForwardOptions {
-            pull: None,
-            ..job.clone()
-        }) != job.connection()
-        {
+        } else if self.back && job.dead_letter_topic == self.inbox {
+            ("dead_letter_topic", "is the inbox; name another topic")
+        } else if self.has_scheduler_headers && !self.key_is_schedule_key {
+            (
+                "pull.scheduler_headers",
+                "needs --key-is-schedule-key or pull.key.is.schedule.key",
+            )
+        } else if !job.topics.is_empty() || job.all_records {
             (
                 "pull",
                 "excludes the topics and other options of a forward job",
+            )
+        } else if !self.back && job.has_forward_options() {
+            (
+                "pull.back",
+                "must be set for a prefix, a dead-letter topic or at-least-once delivery, which apply to the way back",
             )
         } else {
             return Ok(());
@@ -260,24 +271,33 @@ impl PullOptions {
 }
 
 impl ForwardOptions {
-    fn connection(&self) -> Self {
-        Self {
-            bootstrap_servers: self.bootstrap_servers.clone(),
-            client_settings: self.client_settings.clone(),
-            external_worker: self.external_worker,
-            ..Self::default()
+    /// Returns whether there are options that a pull job passes to its way back.
+    fn has_forward_options(&self) -> bool {
+        !self.topic_prefix.is_empty() || !self.dead_letter_topic.is_empty() || self.at_least_once
+    }
+
+    /// Returns the words for an option that release 0.3.0 would ignore or refuse.
+    pub fn option_of_level_4(&self) -> Option<&'static str> {
+        match &self.pull {
+            _ if self.client_settings.contains_key(PARTITIONER) => Some("a partitioner"),
+            Some(pull) if pull.has_scheduler_headers => Some("adding the headers of etf1"),
+            Some(_) if self.has_forward_options() => Some("an option for the way back"),
+            _ => None,
         }
     }
 
     /// Returns the id and the options of the forward job that a pull job needs.
     pub fn back_job(&self) -> Option<(String, Self)> {
         let pull = self.pull.as_ref().filter(|pull| pull.back)?;
-        let options = Self {
+        let mut options = Self {
             topics: vec![pull.topic.clone()],
             all_records: true,
-            dead_letter_topic: format!("dlq.{}", pull.back_id()),
-            ..self.connection()
+            pull: None,
+            ..self.clone()
         };
+        if options.dead_letter_topic.is_empty() {
+            options.dead_letter_topic = format!("dlq.{}", pull.back_id());
+        }
         Some((pull.back_id(), options))
     }
 

@@ -41,7 +41,11 @@ pub(super) fn job(l: &Loaded) -> Result<Option<(String, ForwardOptions)>, Config
             drops_overdue: drops_overdue.transpose()?,
             waits_for_inbox: waits_for_inbox.transpose()?,
             key_is_schedule_key: l.flag("pull.key.is.schedule.key")?,
+            has_scheduler_headers: l.flag("pull.scheduler.headers")?,
         }),
+        topic_prefix: l.text("pull.prefix").to_owned(),
+        dead_letter_topic: l.text("pull.dead.letter.topic").to_owned(),
+        at_least_once: l.flag("pull.at.least.once")?,
         ..ForwardOptions::default()
     };
     options
@@ -51,10 +55,14 @@ pub(super) fn job(l: &Loaded) -> Result<Option<(String, ForwardOptions)>, Config
         return Ok(None);
     }
     options.check().map_err(|InvalidOption { field, why }| {
-        l.invalid(
-            &field.replace("bootstrap_servers", "pull.bootstrap.servers"),
-            &why,
-        )
+        let key = match field {
+            "bootstrap_servers" => "pull.bootstrap.servers",
+            "topic_prefix" => "pull.prefix",
+            "dead_letter_topic" => "pull.dead.letter.topic",
+            "pull.scheduler_headers" => "pull.scheduler.headers",
+            key => key,
+        };
+        l.invalid(key, &why)
     })?;
     let id = l.given("pull.job").unwrap_or(inbox);
     if !ForwardOptions::is_job_id(id) {

@@ -33,6 +33,8 @@ pub struct ForwardJobFacts {
     pub lag: Duration,
     /// The number of reasons why the job or its partitions wait.
     pub problems: usize,
+    /// The number of dead letters that are neither sent again nor discarded.
+    pub open_dead_letters: u64,
     /// Bytes of expired segments that are kept for the job.
     pub retained_bytes: u64,
 }
@@ -51,6 +53,7 @@ pub(super) struct ForwardMetrics {
     pull_behind: IntGaugeVec,
     pull_lag: GaugeVec,
     pull_problems: IntGaugeVec,
+    dead_letters: IntGaugeVec,
     /// The records of each job that the counters include.
     counted: Mutex<HashMap<(String, i64), u64>>,
 }
@@ -60,7 +63,7 @@ impl ForwardMetrics {
         Ok(Self {
             records: r.counters(
                 "chronos_forward_records_total",
-                "Records that a forward job wrote to the other cluster. Each node of a cluster counts all partitions; after a restart, from its first scrape on.",
+                "Records that a forward job wrote to the other cluster, without dead letters. Each node of a cluster counts all partitions; after a restart, from its first scrape on.",
                 &LABEL,
             )?,
             behind: r.gauges(
@@ -102,6 +105,11 @@ impl ForwardMetrics {
                 "Reasons why a pull job or some of its partitions wait.",
                 &["pull_job"],
             )?,
+            dead_letters: r.gauges(
+                "chronos_job_dead_letters",
+                "Dead letters of a forward job or a pull job that are neither sent again nor discarded. In a cluster, only the controller counts them.",
+                &["direction", "job_id"],
+            )?,
             counted: Mutex::default(),
         })
     }
@@ -115,6 +123,7 @@ impl ForwardMetrics {
             &self.retained_bytes,
             &self.pull_behind,
             &self.pull_problems,
+            &self.dead_letters,
         ] {
             gauges.reset();
         }
@@ -133,6 +142,10 @@ impl ForwardMetrics {
             problems
                 .with_label_values(&label)
                 .set(to_i64(job.problems as u64));
+            let direction = if job.is_pull { "pull" } else { "forward" };
+            self.dead_letters
+                .with_label_values(&[direction, job.id.as_str()])
+                .set(to_i64(job.open_dead_letters));
             if job.is_pull {
                 continue;
             }

@@ -46,6 +46,8 @@ pub enum Reason {
     ForwardJobWaits,
     /// A pull job or one of its partitions waits.
     PullJobWaits,
+    /// Records of a forward job or a pull job have just become dead letters.
+    JobDeadLetters,
     /// A node does not take part in the cluster.
     NodeLost,
     /// Fewer replicas of a partition are in sync than `min.insync.replicas`.
@@ -116,6 +118,7 @@ impl Reason {
             | Self::ReplayJobFailed
             | Self::ForwardJobWaits
             | Self::PullJobWaits
+            | Self::JobDeadLetters
             | Self::NodeLost
             | Self::NotInSync
             | Self::OneReplica

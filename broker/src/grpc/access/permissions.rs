@@ -298,6 +298,8 @@ fn of_forward_jobs(call: &Call, method: &str) -> Row {
         "CreateForwardJob" => fixed(cluster(Alter)),
         "PauseForwardJob" => alters_cluster::<pb::PauseForwardJobRequest>(call),
         "ResumeForwardJob" => alters_cluster::<pb::ResumeForwardJobRequest>(call),
+        "SeekForwardJob" => alters_cluster::<pb::SeekForwardJobRequest>(call),
+        "RedriveForwardJob" => alters_cluster::<pb::RedriveForwardJobRequest>(call),
         "DeleteForwardJob" => alters_cluster::<pb::DeleteForwardJobRequest>(call),
         "ReportForwardProgress" | "GetPullState" | "SavePullState" | "ReportInboxRead" => {
             fixed(cluster(ClusterAction))

@@ -44,6 +44,8 @@ with_jobs!(
     ListForwardJobsRequest => ListForwardJobsResponse.jobs,
     PauseForwardJobRequest => PauseForwardJobResponse.job,
     ResumeForwardJobRequest => ResumeForwardJobResponse.job,
+    SeekForwardJobRequest => SeekForwardJobResponse.job,
+    RedriveForwardJobRequest => RedriveForwardJobResponse.job,
     ReportForwardProgressRequest => ReportForwardProgressResponse.job
 );
 

@@ -83,6 +83,8 @@ fn route(method: &str) -> Option<Route> {
         "ListForwardJobs" => by!(forward_jobs::<pb::ListForwardJobsResponse>),
         "PauseForwardJob" => by!(forward_jobs::<pb::PauseForwardJobResponse>),
         "ResumeForwardJob" => by!(forward_jobs::<pb::ResumeForwardJobResponse>),
+        "SeekForwardJob" => by!(forward_jobs::<pb::SeekForwardJobResponse>),
+        "RedriveForwardJob" => by!(forward_jobs::<pb::RedriveForwardJobResponse>),
         "ReportForwardProgress" => by!(report_forward_progress),
         "ReportInboxRead" => by!(report_inbox_read),
         "DeleteForwardJob" | "GetPullState" | "SavePullState" | "GetBackup"

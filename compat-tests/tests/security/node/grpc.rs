@@ -26,7 +26,7 @@ const ROWS: &[(&[&str], &str)] = &[
     ),
     (
         &["alter --cluster"],
-        "ReplicateTopics MovePartition Rebalance CancelReassignments DrainNode RemoveNode FinishUpgrade CreateForwardJob PauseForwardJob ResumeForwardJob DeleteForwardJob CreateSupportBundle AdvanceClock CreateBackupPoint",
+        "ReplicateTopics MovePartition Rebalance CancelReassignments DrainNode RemoveNode FinishUpgrade CreateForwardJob PauseForwardJob ResumeForwardJob SeekForwardJob RedriveForwardJob DeleteForwardJob CreateSupportBundle AdvanceClock CreateBackupPoint",
     ),
     (
         &["cluster-action --cluster"],

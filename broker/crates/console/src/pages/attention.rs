@@ -38,7 +38,9 @@ pub(super) fn page_of(problem: &pb::HealthProblem) -> Link {
         "DEAD_LETTERS_WAIT" | "SHARE_GROUP_FULL" => Link::to("topic")
             .with("topic", of_partition)
             .with("tab", "groups"),
-        "REPLAY_JOB_FAILED" | "FORWARD_JOB_WAITS" | "PULL_JOB_WAITS" => Link::to("jobs"),
+        "REPLAY_JOB_FAILED" | "FORWARD_JOB_WAITS" | "PULL_JOB_WAITS" | "JOB_DEAD_LETTERS" => {
+            Link::to("jobs")
+        }
         "BACKUP_LATE" | "DAMAGED" | "REFILL_THROTTLED" => Link::to("backups"),
         _ => Link::to("cluster"),
     }

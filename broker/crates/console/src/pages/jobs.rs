@@ -149,6 +149,7 @@ fn forward_row(visit: &Visit, job: &pb::ForwardJob) -> Markup {
     let mut problems = [&job.problem]
         .into_iter()
         .chain(job.partitions.iter().map(|partition| &partition.problem));
+    let dead_letters = (job.summary.as_ref()).map_or(0, |summary| summary.open_dead_letters);
     html! { tr {
         td.wrap { (job.job_id) }
         td.wrap {
@@ -159,6 +160,7 @@ fn forward_row(visit: &Visit, job: &pb::ForwardJob) -> Markup {
             @if is_paused { (badge(Tone::Warning, "paused")) }
             @else if let Some(problem) = problems.find(|problem| !problem.is_empty()) { (badge(Tone::Bad, "waits")) " " (sentence(problem)) }
             @else { (badge(Tone::Good, "running")) }
+            @if dead_letters > 0 { " " (badge(Tone::Warning, &format!("open dead letters: {dead_letters}"))) }
         }
         td.number { (count(job.records)) }
         td.number { (count(job.behind)) @if let Some(lag) = &job.lag { div.muted { (spoken(duration_ms(lag))) } } }

@@ -61,7 +61,7 @@ fn with_way_back((id, pull): Job<'_>, (other_id, other): Job<'_>) -> Option<Stri
         .back_job()
         .is_some_and(|(theirs, options)| theirs == back_id && options != back)
         || share_address(pull, other)
-            && other.topic_prefix.is_empty()
+            && other.topic_prefix == back.topic_prefix
             && matches_any(&other.topics, topic)
     {
         Some(format!(

@@ -9,13 +9,15 @@
 //! from the worker's reports. It needs it to keep records that are not forwarded yet. In a cluster, the controller runs the workers and saves the
 //! progress, and each node gets the reports.
 //!
-//! A pull job is a job of the same list, whose worker reads the other cluster. `pull.rs` stores its progress.
+//! A pull job is a job of the same list, whose worker reads the other cluster. `pull.rs` stores its progress. `requests.rs` passes seeks and
+//! redrives to workers.
 
 mod conflicts;
 mod in_settings;
 mod process;
 mod progress;
 mod pull;
+mod requests;
 mod stalls;
 mod status;
 mod supervisor;
@@ -162,6 +164,7 @@ impl ForwardJobs {
         let mut status = JobStatus::new(Arc::clone(job), &live, &image, &self.registry, now);
         if !self.runs_workers() {
             status.problem.clear();
+            (status.summary, status.has_new_dead_letters) = (None, false);
         }
         if let Some(pull) = &live.pull
             && self.runs_workers()
@@ -235,6 +238,9 @@ impl ForwardJobs {
             };
             allowed.map_err(|error| ForwardError::Conflict(error.to_string()))?;
         }
+        if let Some(option) = options.option_of_level_4() {
+            self.require_requests(option)?;
+        }
         let conflict = image
             .forward_jobs
             .values()
@@ -258,6 +264,7 @@ impl ForwardJobs {
                     || self.config.get().backup.restore_pending && options.pull.is_none()),
             options,
             progress: ForwardProgress::default(),
+            request: None,
         }
     }
 

@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use metadata::{ForwardJob, ForwardProgress};
+use metadata::{ForwardJob, ForwardProgress, JobSummary};
 use partition::Partition;
 use proto::admin::v1::PullStatus;
 use storage::units::{LeaderEpoch, Offset, PartitionKey, TopicId};
@@ -15,6 +15,9 @@ use super::{PartitionProblems, REPORT_VALID_FOR};
 
 /// How long a new worker may take until its first report.
 const SILENCE_MAX: Duration = Duration::from_secs(30);
+
+/// How long after the last dead letter a job counts as making them.
+const DEAD_LETTERS_NEW_FOR: Duration = Duration::from_mins(1);
 
 /// How many earlier workers are remembered.
 const REPLACED_MAX: usize = 100;
@@ -49,6 +52,8 @@ pub struct Report {
     pub partitions: Vec<PartitionReport>,
     /// The status of a pull job.
     pub pull: Option<PullStatus>,
+    /// The summary of the job, if the worker knows it.
+    pub summary: Option<JobSummary>,
 }
 
 /// The progress in a partition.
@@ -82,6 +87,8 @@ pub(super) struct Live {
     since: Instant,
     /// When the progress last changed in any partition.
     moved_at: Instant,
+    /// When the number of dead letters last rose.
+    dead_letter_at: Option<Instant>,
 }
 
 impl Live {
@@ -98,6 +105,7 @@ impl Live {
             failure: None,
             since: Instant::now(),
             moved_at: Instant::now(),
+            dead_letter_at: None,
         }
     }
 
@@ -129,6 +137,12 @@ impl Live {
     /// Returns for how long no partition has made progress.
     pub(super) fn unmoved_for(&self) -> Duration {
         self.moved_at.elapsed()
+    }
+
+    /// Returns whether records have just become dead letters that are still open.
+    pub(super) fn has_new_dead_letters(&self) -> bool {
+        (self.dead_letter_at).is_some_and(|at| at.elapsed() < DEAD_LETTERS_NEW_FOR)
+            && (self.progress.summary.as_ref()).is_some_and(|summary| summary.open_dead_letters > 0)
     }
 
     /// Lets any worker report again.
@@ -177,6 +191,13 @@ impl Live {
             if !partition.problem.is_empty() {
                 self.partition_problems.insert(place, partition.problem);
             }
+        }
+        if let Some(summary) = report.summary {
+            let known = self.progress.summary.as_ref();
+            if summary.dead_letters > known.map_or(0, |known| known.dead_letters) {
+                self.dead_letter_at = Some(Instant::now());
+            }
+            self.progress.summary = Some(summary);
         }
         self.problem = report.problem;
         self.pull = report.pull;
@@ -281,9 +302,8 @@ mod tests {
         assert_eq!(common(-1, -1), None);
     }
 
-    #[tokio::test(start_paused = true)]
-    async fn records_of_all_workers_are_counted_once() {
-        let mut job = ForwardJob {
+    fn job() -> ForwardJob {
+        ForwardJob {
             id: "j".into(),
             options: ForwardOptions::default(),
             in_settings: false,
@@ -291,7 +311,34 @@ mod tests {
             created_ms: 1,
             is_paused: false,
             progress: ForwardProgress::default(),
+            request: None,
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn dead_letters_are_new_for_a_minute_unless_they_are_redriven() {
+        let mut live = Live::new(&job());
+        let mut is_new = async |after_s, dead_letters, open_dead_letters| {
+            tokio::time::advance(Duration::from_secs(after_s)).await;
+            live.take(Report {
+                summary: Some(JobSummary {
+                    dead_letters,
+                    open_dead_letters,
+                    ..JobSummary::default()
+                }),
+                ..report("a", 1, 0, None)
+            });
+            live.has_new_dead_letters()
         };
+        assert!(!is_new(0, 0, 0).await);
+        assert!(is_new(1, 2, 2).await && is_new(59, 2, 2).await);
+        assert!(!is_new(1, 2, 2).await);
+        assert!(is_new(1, 3, 3).await && !is_new(1, 3, 0).await);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn records_of_all_workers_are_counted_once() {
+        let mut job = job();
         let mut live = Live::new(&job);
         assert!(live.take(report("a", 1, 5, Some(7))));
         assert!(live.take(report("a", 1, 6, None)), "it is not known yet");

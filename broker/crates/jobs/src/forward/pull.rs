@@ -93,7 +93,11 @@ impl ForwardJobs {
             && !self.job(&back).is_ok_and(|job| job.options == options)
         {
             tracing::info!(job = id, back, "defining the forward job of a pull job");
-            let job = Box::new(self.new_job(&back, options, false));
+            let mut job = Box::new(self.new_job(&back, options, false));
+            // The way back follows its pull job to another address, and does not forward the whole topic again.
+            if let Ok(known) = self.job(&back) {
+                job.progress = self.live(&known).progress;
+            }
             self.propose(&back, ForwardCommand::Define { job }).await?;
         }
         if !self.registry.is_member() {

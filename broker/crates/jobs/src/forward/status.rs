@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use metadata::{ForwardJob, Image};
+use metadata::{ForwardJob, Image, JobRequest, JobSummary};
 use partition::{Partition, Registry, Slot};
 use proto::admin::v1::PullStatus;
 use storage::units::{Offset, PartitionKey, TimestampMs, TopicId};
@@ -45,6 +45,12 @@ pub struct JobStatus {
     pub pull: Option<PullStatus>,
     /// Whether deliveries wait, because a pull job has not read its inbox up to the present.
     pub deliveries_wait: bool,
+    /// The last summary of a worker. Only the node that watches the worker has it.
+    pub summary: Option<JobSummary>,
+    /// Whether records have just become dead letters.
+    pub has_new_dead_letters: bool,
+    /// The request that is not done yet.
+    pub request: Option<JobRequest>,
 }
 
 /// The state of a partition.
@@ -99,6 +105,9 @@ impl JobStatus {
             lag: None,
             pull: None,
             deliveries_wait: deliveries_wait(&job, image, registry, now),
+            summary: live.progress.summary.clone(),
+            has_new_dead_letters: live.has_new_dead_letters(),
+            request: (job.request).filter(|request| !live.progress.has_done(request)),
             retained_bytes: 0,
             partitions: Vec::new(),
             job,
@@ -200,6 +209,11 @@ impl JobStatus {
         let age = now.0.saturating_sub(first.timestamp);
         let age = Duration::from_millis(u64::try_from(age).unwrap_or(0));
         self.lag = Some(self.lag.map_or(age, |lag| lag.max(age)));
+    }
+
+    /// Returns the number of dead letters that are neither sent again nor discarded.
+    pub fn open_dead_letters(&self) -> u64 {
+        (self.summary.as_ref()).map_or(0, |summary| summary.open_dead_letters)
     }
 
     /// Returns the problem of the job, then those of this node's partitions. In a cluster, only the controller knows a problem of the job.

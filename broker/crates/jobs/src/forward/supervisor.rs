@@ -202,7 +202,8 @@ impl ForwardJobs {
         node: NodeAddresses,
         stop: CancellationToken,
     ) -> String {
-        let progress_file = job.options.at_least_once.then(|| {
+        let has_file = job.options.at_least_once && job.options.pull.is_none();
+        let progress_file = has_file.then(|| {
             // An error is reported by the worker, which cannot write the file.
             let _ = std::fs::create_dir_all(&node.folder);
             // Each target has a progress of its own.

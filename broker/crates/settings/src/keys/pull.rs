@@ -3,7 +3,7 @@
 use super::key::{Key, key};
 use crate::kind::Kind;
 
-pub(super) const KEYS: [Key; 10] = [
+pub(super) const KEYS: [Key; 14] = [
     key(
         "pull.bootstrap.servers",
         Kind::Text,
@@ -29,6 +29,24 @@ pub(super) const KEYS: [Key; 10] = [
         "Forward all records of pull.topic to the topic of that name in the other cluster.",
     ),
     key(
+        "pull.prefix",
+        Kind::Text,
+        "",
+        "With pull.back: text before the name of the topic in the other cluster.",
+    ),
+    key(
+        "pull.dead.letter.topic",
+        Kind::Text,
+        "",
+        "With pull.back: topic of the other cluster for records that it refuses. Without one, it is dlq.TOPIC.back.",
+    ),
+    key(
+        "pull.at.least.once",
+        Kind::Bool,
+        "false",
+        "With pull.back: allow duplicates after a crash, for a cluster without transactions.",
+    ),
+    key(
         "pull.client",
         Kind::Text,
         "",
@@ -51,6 +69,12 @@ pub(super) const KEYS: [Key; 10] = [
         Kind::Bool,
         "false",
         "The record key is the schedule key, and a tombstone cancels.",
+    ),
+    key(
+        "pull.scheduler.headers",
+        Kind::Bool,
+        "false",
+        "With pull.key.is.schedule.key: give records the headers and the key with which the scheduler of etf1 delivers them.",
     ),
     key(
         "pull.wait.for.inbox",

@@ -1,0 +1,276 @@
+//! `chronosctl pull start`: creates a pull job, and waits until both directions work.
+
+use std::time::Duration;
+
+use anyhow::{Context, bail};
+use clap::Args;
+use common::Retry;
+use proto::admin::v1 as pb;
+use tokio::time::Instant;
+
+use crate::{
+    address::{self, KAFKA_PORT},
+    commands::forward::{
+        Client, describe, get, jobs, pull_options, request::position, start::has_old_report,
+    },
+    forward, grpc,
+    job::ClientSettings,
+    key_value::key_value,
+    stop_requests::StopRequests,
+};
+
+/// How long a new job may take to start, and how long it may have a problem meanwhile.
+const START_TIMEOUT: Duration = Duration::from_mins(1);
+const PROBLEM_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The options of `chronosctl pull start`.
+#[derive(Debug, Args)]
+#[expect(clippy::struct_excessive_bools, reason = "flags")]
+pub struct StartArgs {
+    /// The topic of the other cluster
+    inbox: String,
+    /// Address of the other Kafka cluster
+    #[arg(long, value_name = "HOST:PORT")]
+    from: String,
+    /// The topic here; it is created with as many partitions as the inbox [default: the name of the inbox]
+    #[arg(long, value_name = "TOPIC")]
+    into: Option<String>,
+    /// Write the records to the topic of that name in the other cluster when they are due, by the forward job TOPIC.back
+    #[arg(long)]
+    back: bool,
+    /// With --back: text before the name of the topic in the other cluster
+    #[arg(long, requires = "back")]
+    prefix: Option<String>,
+    /// With --back: topic of the other cluster for records that it refuses [default: dlq.TOPIC.back]
+    #[arg(long, requires = "back", value_name = "TOPIC")]
+    dead_letter_topic: Option<String>,
+    /// With --back: allow duplicates after a crash, for a cluster without transactions
+    #[arg(long, requires = "back")]
+    at_least_once: bool,
+    /// Where a job without progress begins: latest, earliest, epoch milliseconds, RFC 3339 with offset, or -10m from now [default: latest]
+    #[arg(long, value_name = "POSITION", allow_hyphen_values = true, value_parser = position)]
+    start: Option<i64>,
+    /// The treatment of records that were due before the job; required unless it begins at the end
+    #[arg(long, value_name = "ACTION", value_parser = ["deliver", "drop"])]
+    overdue: Option<String>,
+    /// The record key is the schedule key, a tombstone cancels, and scheduler-epoch is a delivery time
+    #[arg(long)]
+    key_is_schedule_key: bool,
+    /// Give records the headers and the key with which the scheduler of etf1 delivers them
+    #[arg(long, requires = "key_is_schedule_key")]
+    scheduler_headers: bool,
+    /// Deliver a record only when the job has read the inbox up to its due time, so that a cancel there wins [default: true for a new job]
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    wait_for_inbox: Option<bool>,
+    /// Name of the job [default: the name of the inbox]
+    #[arg(long, value_name = "NAME")]
+    job: Option<String>,
+    /// A setting of the other cluster's client, as for `forward start`; may be given several times
+    #[arg(short, long = "config", value_name = "KEY=VALUE", value_parser = key_value)]
+    config: Vec<(String, String)>,
+    /// Change the options of an existing job
+    #[arg(long)]
+    replace: bool,
+    /// Start no worker on the node; run `chronosctl pull run --job NAME` where both clusters can be reached
+    #[arg(long)]
+    external_worker: bool,
+}
+
+impl StartArgs {
+    pub(super) fn into_request(self) -> anyhow::Result<pb::CreateForwardJobRequest> {
+        ClientSettings::check(&self.config)?;
+        let overdue = match self.overdue.as_deref() {
+            None => pb::OverdueAction::Unspecified,
+            Some("drop") => pb::OverdueAction::Drop,
+            Some(_) => pb::OverdueAction::Deliver,
+        };
+        let (topic, prefix) = (
+            self.into.unwrap_or_else(|| self.inbox.clone()),
+            self.prefix.unwrap_or_default(),
+        );
+        let forwarded = (!prefix.is_empty()).then(|| topic.clone());
+        forward::check_names(
+            forwarded.as_slice(),
+            &prefix,
+            self.dead_letter_topic.as_deref(),
+        )?;
+        Ok(pb::CreateForwardJobRequest {
+            job_id: self.job.unwrap_or_else(|| self.inbox.clone()),
+            options: Some(pb::ForwardJobOptions {
+                bootstrap_servers: address::complete_list(&self.from, KAFKA_PORT)
+                    .context("--from")?,
+                client_settings: self.config.into_iter().collect(),
+                external_worker: self.external_worker,
+                topic_prefix: prefix,
+                dead_letter_topic: self.dead_letter_topic.unwrap_or_default(),
+                at_least_once: self.at_least_once,
+                pull: Some(pb::PullOptions {
+                    topic,
+                    inbox: self.inbox,
+                    back: self.back,
+                    start: self.start,
+                    overdue: overdue.into(),
+                    key_is_schedule_key: self.key_is_schedule_key,
+                    scheduler_headers: self.scheduler_headers,
+                    wait_for_inbox: self.wait_for_inbox,
+                }),
+                ..Default::default()
+            }),
+            replace: self.replace,
+        })
+    }
+}
+
+/// Fails if a job would begin at the end of its inbox with these options, behind records that it has not read.
+fn check_change(old: &pb::ForwardJob, new: &pb::ForwardJobOptions) -> anyhow::Result<()> {
+    let Some((before, after)) = pull_options(old)
+        .zip(new.pull.as_ref())
+        .filter(|(_, after)| after.start.is_none())
+    else {
+        return Ok(());
+    };
+    anyhow::ensure!(
+        (&before.inbox, &before.topic) == (&after.inbox, &after.topic),
+        "the progress of the job is for other topics; say with --start where to begin"
+    );
+
+    Ok(())
+}
+
+/// Asks for a job until it `is_started`. Returns why it is not, if a problem lasts or the user interrupts. At first, the job can still
+/// have the report for its `old` options.
+async fn wait_for_start(
+    (client, stop): (&mut Client, &mut StopRequests),
+    id: &str,
+    old: Option<&pb::ForwardJob>,
+    is_started: impl Fn(&pb::ForwardJob) -> bool,
+) -> anyhow::Result<Result<pb::ForwardJob, String>> {
+    let mut retry = Retry::every(Duration::from_millis(100)).within(START_TIMEOUT);
+    let mut well_at = Instant::now();
+    loop {
+        let job = get(client, id).await?;
+        let is_old = old.is_some_and(|old| has_old_report(&job, old));
+        if !is_old && is_started(&job) {
+            return Ok(Ok(job));
+        }
+        if is_old || job.problem.is_empty() {
+            well_at = Instant::now();
+        }
+        if well_at.elapsed() > PROBLEM_TIMEOUT
+            || tokio::select! { has_time = retry.pause() => !has_time, () = stop.next() => true }
+        {
+            let silent = || "its worker has not reported yet; see the log of the node".into();
+            return Ok(Err(describe::problem(&job).unwrap_or_else(silent)));
+        }
+    }
+}
+
+/// Creates a job, and waits until its start is stored, and its way back has begun a transaction. Undoes that if either cannot start.
+pub(super) async fn run(
+    request: pb::CreateForwardJobRequest,
+    client: &mut Client,
+) -> anyhow::Result<pb::ForwardJob> {
+    let options = request.options.clone().unwrap_or_default();
+    let old = get(client, &request.job_id).await.ok();
+    if let Some(old) = old.as_ref().filter(|_| request.replace) {
+        check_change(old, &options)?;
+    }
+    let back_id = describe::back_id(&options);
+    let old_back = match &back_id {
+        Some(id) => get(client, id).await.ok(),
+        None => None,
+    };
+    let created =
+        client
+            .create_forward_job(request)
+            .await
+            .map_err(|status| match status.message() {
+                why if why.contains("options.topics") => {
+                    anyhow::anyhow!("the release of the node has no pull jobs; upgrade it")
+                }
+                _ => grpc::to_error(status),
+            });
+    let mut stop = StopRequests::new(false)?;
+    let job = created?.into_inner().job.unwrap_or_default();
+    let has_headers = |options: &pb::ForwardJobOptions| {
+        (options.pull.as_ref()).is_some_and(|pull| pull.scheduler_headers)
+    };
+    if has_headers(&options) && !job.options.as_ref().is_some_and(has_headers) {
+        return undo(
+            client,
+            &job,
+            old,
+            "the release of the node lacks --scheduler-headers",
+        )
+        .await;
+    }
+    if options.external_worker {
+        return Ok(job);
+    }
+    let pulls = |job: &pb::ForwardJob| job.worker.is_some() && job.pull.is_some();
+    let pulling =
+        match wait_for_start((client, &mut stop), &job.job_id, old.as_ref(), pulls).await? {
+            Ok(pulling) => pulling,
+            Err(why) => return undo(client, &job, old, &why).await,
+        };
+    // A job that waits for a seek has not changed its way back yet.
+    let Some(back_id) = back_id.filter(|_| pulling.problem.is_empty()) else {
+        return Ok(pulling);
+    };
+    let forwards = |back: &pb::ForwardJob| {
+        back.state() == pb::ForwardJobState::Paused
+            || back.worker.is_some() && back.problem.is_empty()
+    };
+    let Err(why) =
+        wait_for_start((client, &mut stop), &back_id, old_back.as_ref(), forwards).await?
+    else {
+        return Ok(pulling);
+    };
+    let undone = undo(
+        client,
+        &job,
+        old,
+        &format!("its way back does not work: {why}"),
+    )
+    .await;
+    if old_back.is_none() {
+        let back = pb::ForwardJob {
+            job_id: back_id,
+            ..Default::default()
+        };
+        // Another pull job may have begun to use it.
+        let _kept = jobs::delete(client, &back).await;
+    }
+    undone
+}
+
+/// Deletes a job that cannot start, or gives it its `old` options again. Always fails, with the reason.
+async fn undo(
+    client: &mut Client,
+    job: &pb::ForwardJob,
+    old: Option<pb::ForwardJob>,
+    why: &str,
+) -> anyhow::Result<pb::ForwardJob> {
+    if let Some(mut old) = old {
+        // Without a value, the job would keep the new one.
+        if let Some(pull) = old
+            .options
+            .as_mut()
+            .and_then(|options| options.pull.as_mut())
+        {
+            pull.wait_for_inbox = Some(pull.wait_for_inbox());
+        }
+        let request = pb::CreateForwardJobRequest {
+            job_id: old.job_id,
+            options: old.options,
+            replace: true,
+        };
+        client
+            .create_forward_job(request)
+            .await
+            .map_err(grpc::to_error)?;
+        bail!("the job keeps its earlier options: {why}");
+    }
+    jobs::delete(client, job).await?;
+    bail!("the job is not started: {why}")
+}

@@ -1,0 +1,99 @@
+//! Moves a job to a time, at the request of an operator.
+
+use proto::admin::v1 as pb;
+use uuid::Uuid;
+
+use super::{
+    failure::Failure,
+    progress::{Progress, Stored},
+    source::Catalog,
+    target::Target,
+    worker::Worker,
+};
+use crate::{
+    job::request::{Outcome, removed_before, seek_time},
+    time::now_ms,
+    wire::{EARLIEST, LATEST, TopicPartition},
+};
+
+/// Where a partition is to continue.
+struct Goal {
+    place: TopicPartition,
+    topic_id: Uuid,
+    next: i64,
+    /// The start of the log.
+    first: i64,
+}
+
+/// Changes the progress, and stores it together with the outcome.
+pub(super) fn run(
+    worker: &mut Worker<'_>,
+    target: &mut Target<'_>,
+    request: &pb::JobRequest,
+    stored: &mut Stored,
+) -> Result<(), Failure> {
+    let time = seek_time(request, now_ms());
+    let goals =
+        find(&mut worker.catalog, time).map_err(|error| Failure::Source(format!("{error:#}")))?;
+    let (mut back, mut forward) = (0, 0);
+    for goal in &goals {
+        let old = (stored.partitions.get(&goal.place)).filter(|old| old.topic_id == goal.topic_id);
+        let distance = goal.next - old.map_or(goal.first, |old| old.next_offset.max(goal.first));
+        back += (-distance).max(0);
+        forward += distance.max(0);
+    }
+    let removed = goals
+        .iter()
+        .filter(|goal| goal.first > 0 && goal.next == goal.first);
+    let message = format!(
+        "the job forwards {back} offsets again, and skips {forward}{}",
+        removed_before(time, removed.count())
+    );
+    let progress: Vec<_> = goals.into_iter().map(Goal::into_progress).collect();
+    let mut ledger = worker.ledger.next();
+    ledger.has_moved = true;
+    ledger.outcome = Some(Outcome::new(request.request_id, Ok(message)));
+    target.begin()?;
+    worker.commit(target, &progress, Some(ledger))?;
+    stored.partitions.extend(progress);
+    Ok(())
+}
+
+/// Returns the offsets of all partitions at a time.
+fn find(catalog: &mut Catalog, time: i64) -> anyhow::Result<Vec<Goal>> {
+    let mut places = Vec::new();
+    for (topic, info) in catalog.topics()? {
+        let partitions = (0..).take(info.partitions);
+        places.extend(partitions.map(|partition| {
+            let topic = topic.clone();
+            (TopicPartition { topic, partition }, info.id)
+        }));
+    }
+    let mut offsets = |time| catalog.offsets(places.iter().map(|(place, _)| place), time);
+    // The ends come first, so that a record which is appended between the calls is not skipped.
+    let (ends, found, firsts) = (offsets(LATEST)?, offsets(time)?, offsets(EARLIEST)?);
+    let all = places
+        .into_iter()
+        .zip(firsts)
+        .zip(found.into_iter().zip(ends));
+    let goals = all.map(|(((place, topic_id), first), (found, end))| Goal {
+        place,
+        topic_id,
+        next: if found < 0 { end } else { found },
+        first,
+    });
+    Ok(goals.collect())
+}
+
+impl Goal {
+    fn into_progress(self) -> (TopicPartition, Progress) {
+        let progress = Progress {
+            next_offset: self.next,
+            topic_id: self.topic_id,
+            leader_epoch: None,
+            epoch_start: None,
+            last_timestamp: None,
+        };
+        (self.place, progress)
+    }
+}

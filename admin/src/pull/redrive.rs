@@ -1,0 +1,300 @@
+//! Sends the open dead letters of a job to its topic again, or discards them. They keep their message ids, so a round that is repeated after a
+//! crash stores nothing twice. The job pulls between two rounds.
+
+use std::{
+    collections::{BTreeMap, HashMap},
+    ops::ControlFlow,
+};
+
+use anyhow::bail;
+use proto::admin::v1 as pb;
+use rdkafka::Message;
+
+use super::{
+    dead_letter::Letter,
+    inbox,
+    record::Rules,
+    session::{Session, Worker},
+    topic::Outcome,
+};
+use crate::{
+    batch::{Batch, Record},
+    job::{
+        Stop,
+        request::{Redrive, Verdict},
+        scan::scan,
+    },
+    kafka::{self, Reader},
+};
+
+/// The limits of a round. Each dead letter takes a request, and deliveries wait meanwhile.
+const LETTERS_MAX: usize = 200;
+const BYTES_MAX: usize = 32 << 20;
+
+/// A key by which a record replaces or cancels another one.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+enum Key {
+    Schedule(Vec<u8>),
+    /// The record key, in a compacted topic.
+    Record(Vec<u8>),
+}
+
+/// The last offsets of some keys in a partition of the inbox.
+struct LastOffsets {
+    /// The inbox has no records below this offset.
+    start: i64,
+    of_keys: HashMap<Key, i64>,
+}
+
+/// Continues a redrive, unless that has failed too often.
+pub(super) async fn attempt(
+    session: &mut Session<'_>,
+    rules: &Rules,
+    request: &pb::JobRequest,
+    worker: &mut Worker<'_>,
+) -> anyhow::Result<()> {
+    if let Some(outcome) = worker.attempts.exhausted(request) {
+        (session.state.redrive, session.state.outcome) = (None, Some(outcome));
+        return session.save(true).await;
+    }
+    let done = next_round(session, rules, request, &worker.control.stop).await;
+    worker.attempts.note(
+        request,
+        done.as_ref().err().map(|error| format!("{error:#}")),
+    );
+    done
+}
+
+/// Continues a redrive, and saves the state. Notes the outcome when no dead letter is left.
+async fn next_round(
+    session: &mut Session<'_>,
+    rules: &Rules,
+    request: &pb::JobRequest,
+    stop: &Stop,
+) -> anyhow::Result<()> {
+    if !session.count_dead_letters().await? || !session.prepare_to_send().await? {
+        return Ok(());
+    }
+    let open = session.open_dead_letters.clone();
+    let begun = session.state.redrive.clone();
+    let mut redrive = (begun.filter(|begun| begun.request_id == request.request_id))
+        .unwrap_or_else(|| Redrive::new(request.request_id, [(0, open.end)].into(), 0));
+    let end = redrive
+        .ends
+        .get(&0)
+        .map_or(open.end, |end| open.end.min(*end));
+    let next = if request.action() == pb::JobAction::Discard {
+        (open.start..end).for_each(|_| redrive.count(&Verdict::Discarded));
+        end
+    } else if open.start < end {
+        send_some(session, rules, (open.start, end), &mut redrive, stop).await?
+    } else {
+        end
+    };
+    session.state.redriven_below = Some(next);
+    if next >= end {
+        (session.state.redrive, session.state.outcome) = (None, Some(redrive.outcome()));
+    } else {
+        session.state.redrive = Some(redrive);
+    }
+    session.save(true).await?;
+    session.count_dead_letters().await.map(drop)
+}
+
+/// Gives verdicts to the first dead letters of a range. Returns the offset behind them.
+async fn send_some(
+    session: &mut Session<'_>,
+    rules: &Rules,
+    (start, end): (i64, i64),
+    redrive: &mut Redrive,
+    stop: &Stop,
+) -> anyhow::Result<i64> {
+    let (bootstrap, topic) = (
+        &session.settings.bootstrap,
+        session.sink.dead_letters.clone(),
+    );
+    let mut config = kafka::reader_config(bootstrap);
+    let reader = Reader::new(
+        config
+            .set("auto.offset.reset", "earliest")
+            .set("fetch.wait.max.ms", "10"),
+        bootstrap,
+    )?;
+    let (mut stored, mut bytes, mut next) = (Vec::new(), 0, end);
+    let scanned = scan(&reader, (&topic, 0, start..end), stop, |message| {
+        if stored.len() >= LETTERS_MAX || bytes >= BYTES_MAX {
+            next = message.offset();
+            return ControlFlow::Break(());
+        }
+        bytes += message.key_len() + message.payload_len();
+        stored.push(message);
+        ControlFlow::Continue(())
+    });
+    scanned.map_err(|error| kafka::read_failed(&topic, error))?;
+    let letters = stored
+        .iter()
+        .filter_map(|message| Some((message.offset(), Letter::of(&inbox::record(message)?)?)));
+    let letters: Vec<_> = letters.collect();
+    let last = last_offsets(
+        session,
+        rules,
+        letters.iter().map(|(_, letter)| letter),
+        stop,
+    )?;
+    for (offset, letter) in letters {
+        let verdict = match objection(session, rules, &letter, &last).await? {
+            Some(verdict) => verdict,
+            None => send(session, rules, &letter).await?,
+        };
+        if let Verdict::Open(why) = &verdict {
+            let outcome = session
+                .sink
+                .send_dead_letter(letter, (&rules.inbox, why), Some(offset))
+                .await?;
+            if let Outcome::Refused(_, cause)
+            | Outcome::Blocked(cause)
+            | Outcome::AtLimit(cause)
+            | Outcome::Unknown(cause) = outcome
+            {
+                bail!("cannot write a dead letter to {topic}: {cause}");
+            }
+        }
+        redrive.count(&verdict);
+    }
+    Ok(next)
+}
+
+fn keys(session: &Session<'_>, rules: &Rules, record: &Record<'_>) -> Vec<Key> {
+    let of_schedule = rules
+        .schedule_key(record)
+        .map(|key| Key::Schedule(key.to_vec()));
+    let of_record = record.key.filter(|_| session.topic.is_compacted);
+    (of_schedule
+        .into_iter()
+        .chain(of_record.map(|key| Key::Record(key.to_vec()))))
+    .collect()
+}
+
+/// Returns whether a dead letter is from the inbox that the job has now.
+fn is_of_inbox(rules: &Rules, letter: &Letter<'_>) -> bool {
+    letter.id == rules.id((letter.partition, letter.origin))
+}
+
+/// Reads the inbox from the first dead letter with a key on, in each partition.
+fn last_offsets<'l>(
+    session: &Session<'_>,
+    rules: &Rules,
+    letters: impl Iterator<Item = &'l Letter<'l>>,
+    stop: &Stop,
+) -> anyhow::Result<BTreeMap<i32, LastOffsets>> {
+    let mut wanted = BTreeMap::<i32, HashMap<Key, i64>>::new();
+    for letter in letters.filter(|letter| is_of_inbox(rules, letter)) {
+        for key in keys(session, rules, &letter.record) {
+            let of_key = wanted.entry(letter.partition).or_default().entry(key);
+            let offset = of_key.or_insert(letter.origin.offset);
+            *offset = letter.origin.offset.min(*offset);
+        }
+    }
+    let (inbox, mut found) = (&session.inbox, BTreeMap::new());
+    for (partition, bounds) in inbox.bounds(&wanted.keys().copied().collect::<Vec<_>>())? {
+        let mut of_keys = wanted.remove(&partition).unwrap_or_default();
+        let first = of_keys
+            .values()
+            .min()
+            .map_or(bounds.end, |first| bounds.start.max(*first));
+        let from = (rules.inbox.as_str(), partition, first..bounds.end);
+        let scanned = scan(&inbox.scanner()?, from, stop, |message| {
+            for key in inbox::record(&message)
+                .iter()
+                .flat_map(|record| keys(session, rules, record))
+            {
+                of_keys
+                    .entry(key)
+                    .and_modify(|last| *last = message.offset().max(*last));
+            }
+            ControlFlow::Continue(())
+        });
+        scanned.map_err(|error| inbox.failure(&error))?;
+        found.insert(
+            partition,
+            LastOffsets {
+                start: bounds.start,
+                of_keys,
+            },
+        );
+    }
+    Ok(found)
+}
+
+/// Returns the verdict for a dead letter that must not be sent.
+async fn objection(
+    session: &Session<'_>,
+    rules: &Rules,
+    letter: &Letter<'_>,
+    last: &BTreeMap<i32, LastOffsets>,
+) -> anyhow::Result<Option<Verdict>> {
+    let open = |why: &str| Ok(Some(Verdict::Open(why.to_owned())));
+    if letter.lacks_record() {
+        return open("it has only the position of its record, which was too large or unreadable");
+    }
+    let (keys, offset) = (keys(session, rules, &letter.record), letter.origin.offset);
+    if keys.is_empty() {
+        return Ok(None);
+    }
+    let last = last
+        .get(&letter.partition)
+        .filter(|_| is_of_inbox(rules, letter));
+    if last.is_some_and(|last| keys.iter().any(|key| last.of_keys.get(key) > Some(&offset))) {
+        return Ok(Some(Verdict::Superseded));
+    }
+    if last.is_none_or(|last| last.start > offset + 1) {
+        return open(
+            "it could replace or undo a newer record of its key, and the inbox no longer has the records that would show that",
+        );
+    }
+    match rules.schedule_key(&letter.record) {
+        Some(key)
+            if session
+                .sink
+                .holds_direct_record(letter.partition, key)
+                .await? =>
+        {
+            open(
+                "it would replace a held record of its key that was produced directly, and may be newer",
+            )
+        }
+        _ => Ok(None),
+    }
+}
+
+/// Sends the record of a dead letter. Fails if the node does not say whether it has stored it.
+async fn send(
+    session: &mut Session<'_>,
+    rules: &Rules,
+    letter: &Letter<'_>,
+) -> anyhow::Result<Verdict> {
+    let place = (letter.partition, letter.origin);
+    let batch = match rules.convert(letter.record.clone(), place, letter.has_append_time) {
+        Ok(Some(record)) => Batch::of(&record),
+        Ok(None) => return Ok(Verdict::Discarded),
+        Err(why) => return Ok(Verdict::Open(why)),
+    };
+    match session
+        .sink
+        .send(vec![(letter.partition, batch)])
+        .await?
+        .pop()
+    {
+        Some((_, Outcome::Stored(offset))) => {
+            if let Some(cursor) = session.cursors.get_mut(usize::try_from(letter.partition)?) {
+                cursor.note_own_end(Some(offset + 1));
+            }
+            Ok(Verdict::Sent)
+        }
+        Some((_, Outcome::Refused(_, why) | Outcome::AtLimit(why) | Outcome::Blocked(why))) => {
+            Ok(Verdict::Open(why))
+        }
+        Some((_, Outcome::Unknown(why))) => bail!("cannot send a dead letter again: {why}"),
+        None => bail!("the response of the node is empty"),
+    }
+}

@@ -1,0 +1,48 @@
+//! Stores the requests of operators. A worker finds its request in the response to a report, and has the outcome in a later report.
+
+use metadata::{ForwardCommand, JobAction, JobRequest};
+use peers::level::Level;
+
+use super::{ForwardError, ForwardJobs};
+
+impl ForwardJobs {
+    /// Replaces the request of a job. Returns the id of the new one.
+    pub async fn request(&self, id: &str, action: JobAction) -> Result<i64, ForwardError> {
+        self.require_requests("a seek or redrive")?;
+        let job = self.job(id)?;
+        let progress = self.live(&job).progress;
+        let is_seek = |action| matches!(action, JobAction::Seek(_));
+        if let Some(last) = &job.request
+            && is_seek(last.action)
+            && !is_seek(action)
+            && !progress.has_done(last)
+        {
+            return Err(ForwardError::Conflict(format!(
+                "the job {id} has not done its seek yet; see chronosctl {} status",
+                job.options.direction()
+            )));
+        }
+        let after_last = (job.request.map(|last| last.id).max(progress.last_done()))
+            .map_or(0, |last| last.saturating_add(1));
+        let request = JobRequest {
+            id: self.clock.wall().0.max(after_last),
+            action,
+        };
+        let command = ForwardCommand::Request {
+            id: id.to_owned(),
+            request,
+        };
+        self.propose(id, command).await?;
+        Ok(request.id)
+    }
+
+    /// Fails if the level of the cluster does not allow a feature that has come with requests.
+    pub(super) fn require_requests(&self, feature: &str) -> Result<(), ForwardError> {
+        let image = self.metadata.image();
+        if !image.has_members() {
+            return Ok(());
+        }
+        let allowed = (image.level).require(Level::JOB_REQUESTS, format_args!("{feature}"));
+        allowed.map_err(|error| ForwardError::Conflict(error.to_string()))
+    }
+}

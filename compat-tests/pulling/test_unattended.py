@@ -59,6 +59,7 @@ def refused_records_are_counted_and_sent_again_once(node: Node, kafka: str) -> N
     assert "JOB_DEAD_LETTERS" in str(health(node)) and node.metric('chronos_job_dead_letters{direction="forward",job_id="refused.back"}') == 2
     assert "forward redrive refused.back" in node.ctl("-o", "table", "pull", "status").stdout
     create_topic(kafka, "elsewhere")
+    assert "2 open dead letters" in node.ctl("forward", "seek", "refused.back", "--to", "earliest").stderr
     done = node.ctl("forward", "redrive", "refused.back")
     assert done.returncode and "1 sent again, 1 still open" in done.stderr and "max.message.bytes" in done.stderr, done.stderr
     alter(kafka, job.topic, "max.message.bytes=100000")
@@ -197,6 +198,29 @@ def test_a_start_fails_if_the_way_back_cannot_work(node: Node, scratch: Path) ->
         assert not node.rows("pull", "status") and not node.rows("forward", "status")
         job.start("--at-least-once").send({"a": {}})
         job.expect("a")
+
+
+def test_a_job_that_returns_to_its_first_cluster_repeats_nothing(node: Node, scratch: Path) -> None:
+    with Node(scratch / "a", scratch / "a.log") as a, Node(scratch / "b", scratch / "b.log") as b:
+        first, second = (Job(node, other.kafka, "t", config={"chronos.schedule.enable": "false"}) for other in (a, b))
+        for other in a, b:
+            ctl(other, "topic", "alter", "t", "-c", "max.message.bytes=2000")
+        first.start().send({f"a {LARGE}": {}, "a": {}})
+        first.expect("a")
+        wait_for_back(first, 1, 1, 1)
+
+        def move_to(job: Job, value: str, *expected: str) -> None:
+            job.start("--replace").ctl("seek", "--to", "latest")
+            job.send({value: {}})
+            job.expect(*expected)
+
+        move_to(second, "b", "b")
+        assert "does not have it" in node.ctl("forward", "redrive", "t.back").stderr
+        wait_for_back(second, 2, 1, 1)
+        move_to(first, "c", "a", "c")
+        ctl(a, "topic", "alter", "t", "--reset", "max.message.bytes")
+        assert ctl(node, "forward", "redrive", "t.back")[0]["message"] == "dead letters: 1 sent again"
+        first.expect("a", "c", f"a {LARGE}")
 
 
 @pytest.mark.long(target="pull-soak")

@@ -70,9 +70,8 @@ impl Source {
     }
 
     /// Returns whether a record of the partition is the one of the dead letter.
-    pub(super) fn is(&self, record: &BorrowedMessage<'_>, topic_id: Uuid) -> bool {
-        record.offset() == self.offset
-            && (self.identity).is_none_or(|own| own == Identity::of(record, topic_id))
+    pub(super) fn is(&self, offset: i64, identity: Identity) -> bool {
+        offset == self.offset && self.identity.is_none_or(|own| own == identity)
     }
 
     /// Returns the headers of a dead letter: those of its whole record, why the target has refused it, and this source.

@@ -1,4 +1,5 @@
-//! Keeps the progress of a job in a file, for targets without transactions.
+//! Keeps the progress of a job in a file, for targets without transactions. The ledger is in a second file, since release 0.3.0 could not read it
+//! in the first.
 
 use std::{
     collections::BTreeMap,
@@ -9,14 +10,20 @@ use std::{
 
 use anyhow::{Context, bail};
 
-use super::progress::{Job, Progress, Stored};
+use super::{
+    ledger::Ledger,
+    progress::{Job, Progress, Stored},
+};
 use crate::wire::TopicPartition;
+
+const LEDGERS: &str = ".ledger";
 
 /// The file, which one worker at a time can use.
 #[derive(Debug)]
 pub(super) struct ProgressFile {
     path: PathBuf,
     entries: BTreeMap<String, Progress>,
+    ledgers: BTreeMap<String, Ledger>,
     /// Keeps the lock.
     _lock: File,
 }
@@ -48,6 +55,7 @@ impl ProgressFile {
         Ok(Self {
             path: path.to_owned(),
             entries,
+            ledgers: read_ledgers(&with_suffix(path, LEDGERS)),
             _lock: lock,
         })
     }
@@ -58,16 +66,24 @@ impl ProgressFile {
         let partitions = entries.filter_map(|(key, progress)| Some((job.place(key)?, *progress)));
         Stored {
             partitions: partitions.collect(),
-            ..Stored::default()
+            owner: None,
+            ledger: (self.ledgers.get(&job.ledger_key()).cloned()).unwrap_or_default(),
         }
     }
 
-    /// Replaces the file, and syncs it.
+    /// Replaces the files, and syncs them. Dead letters are counted before the progress passes them.
     pub(super) fn write(
         &mut self,
         job: &Job,
         changed: &[(TopicPartition, Progress)],
+        ledger: Option<&Ledger>,
     ) -> anyhow::Result<()> {
+        if let Some(ledger) = ledger {
+            self.ledgers.insert(job.ledger_key(), ledger.clone());
+            let path = with_suffix(&self.path, LEDGERS);
+            replace(&path, &serde_json::to_vec_pretty(&self.ledgers)?)
+                .with_context(|| format!("cannot write {}", path.display()))?;
+        }
         for (place, progress) in changed {
             self.entries.insert(job.key(place), *progress);
         }
@@ -75,6 +91,21 @@ impl ProgressFile {
         replace(&self.path, text.as_bytes())
             .with_context(|| format!("cannot write --progress-file {}", self.path.display()))
     }
+}
+
+/// Returns no ledger if the file is missing or damaged. The node has a copy.
+fn read_ledgers(path: &Path) -> BTreeMap<String, Ledger> {
+    let read = match fs::read(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return BTreeMap::new(),
+        read => read.and_then(|text| Ok(serde_json::from_slice(&text)?)),
+    };
+    read.unwrap_or_else(|error| {
+        output::warn(&format!(
+            "cannot read {}: {error}; the job continues with the node's count of its dead letters",
+            path.display()
+        ));
+        BTreeMap::new()
+    })
 }
 
 #[expect(
@@ -119,14 +150,22 @@ mod tests {
         };
         let mut file = ProgressFile::open(&path).unwrap();
         assert_eq!(file.stored(&job), Stored::default());
-        file.write(&job, &[(place.clone(), progress)]).unwrap();
+        let ledger = Ledger::default().with_dead_letters(3);
+        (file.write(&job, &[(place.clone(), progress)], Some(&ledger))).unwrap();
         let why = ProgressFile::open(&path).unwrap_err().to_string();
         assert!(why.starts_with("another worker uses"), "{why}");
         drop(file);
         let file = ProgressFile::open(&path).unwrap();
         assert_eq!(file.stored(&job).partitions[&place], progress);
         assert_eq!(file.stored(&Job::new("c", "k").unwrap()), Stored::default());
+        assert_eq!(file.stored(&job).ledger, ledger);
         drop(file);
+        fs::write(with_suffix(&path, LEDGERS), "?").unwrap();
+        let stored = ProgressFile::open(&path).unwrap().stored(&job);
+        assert_eq!(
+            (stored.partitions.len(), stored.ledger),
+            (1, Ledger::default())
+        );
         fs::write(&path, "?").unwrap();
         assert!(ProgressFile::open(&path).is_err());
     }

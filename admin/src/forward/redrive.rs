@@ -88,11 +88,6 @@ impl Round<'_, '_, '_> {
         {
             return Ok(begun);
         }
-        if ledger.dead_letter_topic != self.dead_letter_topic {
-            self.dead_letter_topic
-                .clone_into(&mut ledger.dead_letter_topic);
-            ledger.last_redriven.clear();
-        }
         let redrive = Redrive::new(request_id, topic.ends()?, ledger.dead_letters);
         ledger.redrive = Some(redrive.clone());
         self.store(ledger)?;
@@ -109,10 +104,7 @@ impl Round<'_, '_, '_> {
             return Ok(());
         };
         if letters.is_empty() {
-            let mut ledger = self.worker.ledger.next();
-            ledger.open_dead_letters = redrive.open + (ledger.dead_letters - redrive.dead_letters);
-            (ledger.redrive, ledger.outcome) = (None, Some(redrive.outcome()));
-            return Ok(self.store(ledger)?);
+            return Ok(self.end(redrive)?);
         }
         if self.request.action() == pb::JobAction::Discard {
             let plans = letters.iter().map(|_| Err(Verdict::Discarded));
@@ -155,6 +147,24 @@ impl Round<'_, '_, '_> {
             }
         }
         Ok(self.send_all(&letters, &plans)?)
+    }
+
+    /// Stores the outcome. Dead letters that the redrive has not found stay open, unless the request discards them.
+    fn end(&mut self, mut redrive: Redrive) -> Result<(), Failure> {
+        let mut ledger = self.worker.ledger.next();
+        let later = ledger.dead_letters - redrive.dead_letters;
+        let missing = (ledger.open_dead_letters).saturating_sub(redrive.open + later);
+        let verdict = match self.dead_letter_topic {
+            _ if self.request.action() == pb::JobAction::Discard => Verdict::Discarded,
+            "" => Verdict::Open("the job has no --dead-letter-topic now".to_owned()),
+            topic => Verdict::Open(format!(
+                "the topic {topic} does not have it: it was deleted, or is in an earlier topic or cluster of the job; give such dead letters up with --discard, after which forward seek can send their records again"
+            )),
+        };
+        (0..missing).for_each(|_| redrive.count(&verdict));
+        ledger.open_dead_letters = redrive.open + later;
+        (ledger.redrive, ledger.outcome) = (None, Some(redrive.outcome()));
+        self.store(ledger)
     }
 
     /// Returns the routing for dead letters, which can have lost their delivery times.
@@ -285,7 +295,8 @@ impl Round<'_, '_, '_> {
             } else {
                 ledger.open_dead_letters = ledger.open_dead_letters.saturating_sub(1);
             }
-            ledger.pass(letter.message.partition(), letter.position());
+            let place = (self.dead_letter_topic, letter.message.partition());
+            ledger.pass(place, letter.position());
             if let Some(redrive) = &mut ledger.redrive {
                 redrive.count(&verdict);
             }

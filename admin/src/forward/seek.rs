@@ -42,6 +42,14 @@ pub(super) fn run(
         back += (-distance).max(0);
         forward += distance.max(0);
     }
+    let open = worker.ledger.open_dead_letters;
+    if back > 0 && open > 0 {
+        let why = format!(
+            "the job stays where it is: it has {open} open dead letters, whose records could arrive twice; first run chronosctl forward redrive {}, with --discard if the seek is to send them",
+            worker.settings.job
+        );
+        return worker.give_up(target, Outcome::new(request.request_id, Err(why)));
+    }
     let removed = goals
         .iter()
         .filter(|goal| goal.first > 0 && goal.next == goal.first);

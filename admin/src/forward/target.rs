@@ -327,7 +327,7 @@ impl<'a> Target<'a> {
         })
     }
 
-    /// Commits the transaction, with the progress that it makes, and a ledger that has changed. A file has no ledger.
+    /// Commits the transaction, with the progress that it makes, and a ledger that has changed.
     pub(super) fn commit(
         &mut self,
         progress: &[(TopicPartition, Progress)],
@@ -360,7 +360,7 @@ impl<'a> Target<'a> {
         match &mut self.storage {
             Storage::Transactions => Ok(()),
             Storage::File(file) => {
-                let written = file.write(job, progress);
+                let written = file.write(job, progress, ledger);
                 written.map_err(|error| Failure::Final(format!("{error:#}")))
             }
         }

@@ -270,7 +270,7 @@ impl<'a> Worker<'a> {
         self.store(target, ledger)
     }
 
-    /// Works on a request, unless that has failed too often.
+    /// Works on a redrive, unless that has failed too often.
     pub(super) fn attempt(
         &mut self,
         target: &mut Target<'a>,
@@ -322,9 +322,8 @@ impl<'a> Worker<'a> {
         }
         self.adopt_assignment();
         if let Some(request) = self.seek() {
-            self.attempt(&mut target, &request, |worker, target| {
-                seek::run(worker, target, &request, &mut stored)
-            })?;
+            // A seek is never given up: the job would forward what it was to skip.
+            seek::run(self, &mut target, &request, &mut stored)?;
             (self.refused, self.refusals) = Default::default();
         }
         Session::new(self, target, stored).run()
@@ -334,30 +333,25 @@ impl<'a> Worker<'a> {
     fn merge(&mut self, target: &mut Target<'_>, stored: &mut Stored) -> Result<(), Failure> {
         let later = max_by_key(&stored.ledger, &self.ledger, |ledger| ledger.version);
         self.adopt_ledger(later.clone());
-        let (known, is_ahead) = (self.status().progress(), self.ledger.is_ahead_of_target);
+        let (known, cluster) = (self.status().progress(), target.cluster_id.as_deref());
         let is_exact = self.settings.guarantee == Guarantee::ExactlyOnce;
-        let ledger = (is_ahead == is_exact).then(|| Ledger {
-            is_ahead_of_target: !is_exact,
-            ..self.ledger.next()
-        });
-        let is_in_target = is_exact && !is_ahead;
+        let ledger = self.ledger.for_session(cluster, is_exact);
+        let is_in_target = is_exact && !self.ledger.is_ahead_of(cluster);
         let lacking = if self.ledger.has_moved && !is_in_target {
             stored.partitions.extend(known.clone());
             known
         } else {
             stored.complete(known, is_in_target)
         };
-        if !is_exact {
-            self.adopt_ledger(ledger.unwrap_or_else(|| self.ledger.clone()));
+        if ledger.is_none() && (lacking.is_empty() || !is_exact) {
             return Ok(());
         }
-        if lacking.is_empty() && ledger.is_none() {
-            return Ok(());
+        if is_exact && !lacking.is_empty() {
+            output::warn(&format!(
+                "the topic {TOPIC} of the target lacks the progress of {} partitions; they continue where the node knows them to be",
+                lacking.len()
+            ));
         }
-        output::warn(&format!(
-            "the topic {TOPIC} of the target lacks the progress of {} partitions; they continue where the node knows them to be",
-            lacking.len()
-        ));
         // The node forgets its progress when the job is stopped.
         target.begin()?;
         self.commit(target, &lacking, ledger)

@@ -2,7 +2,7 @@
 //! crash stores nothing twice. The job pulls between two rounds.
 
 use std::{
-    collections::{BTreeMap, HashMap},
+    collections::{BTreeMap, HashMap, HashSet},
     ops::ControlFlow,
 };
 
@@ -41,8 +41,8 @@ enum Key {
 
 /// The last offsets of some keys in a partition of the inbox.
 struct LastOffsets {
-    /// The inbox has no records below this offset.
-    start: i64,
+    /// The offsets of the records with these keys. Retention and compaction remove a record no later than those that replace or cancel it.
+    remaining: HashSet<i64>,
     of_keys: HashMap<Key, i64>,
 }
 
@@ -203,25 +203,21 @@ fn last_offsets<'l>(
             .min()
             .map_or(bounds.end, |first| bounds.start.max(*first));
         let from = (rules.inbox.as_str(), partition, first..bounds.end);
+        let mut remaining = HashSet::new();
         let scanned = scan(&inbox.scanner()?, from, stop, |message| {
             for key in inbox::record(&message)
                 .iter()
                 .flat_map(|record| keys(session, rules, record))
             {
-                of_keys
-                    .entry(key)
-                    .and_modify(|last| *last = message.offset().max(*last));
+                if let Some(last) = of_keys.get_mut(&key) {
+                    *last = message.offset().max(*last);
+                    remaining.insert(message.offset());
+                }
             }
             ControlFlow::Continue(())
         });
         scanned.map_err(|error| inbox.failure(&error))?;
-        found.insert(
-            partition,
-            LastOffsets {
-                start: bounds.start,
-                of_keys,
-            },
-        );
+        found.insert(partition, LastOffsets { remaining, of_keys });
     }
     Ok(found)
 }
@@ -247,7 +243,7 @@ async fn objection(
     if last.is_some_and(|last| keys.iter().any(|key| last.of_keys.get(key) > Some(&offset))) {
         return Ok(Some(Verdict::Superseded));
     }
-    if last.is_none_or(|last| last.start > offset + 1) {
+    if last.is_none_or(|last| !last.remaining.contains(&offset)) {
         return open(
             "it could replace or undo a newer record of its key, and the inbox no longer has the records that would show that",
         );

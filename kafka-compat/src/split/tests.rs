@@ -297,6 +297,15 @@ fn a_topic_can_obey_copies() {
 }
 
 #[test]
+fn only_its_own_deadline_reaches_the_worker_of_a_record() {
+    let own = [(DELIVER_BY, SOON)];
+    for (record, has_deadline) in [(headers(&own), true), (copy_of(&own, &[]), false)] {
+        let stored = visible(&produce(&[record], HeaderRules::default()).unwrap()).remove(0);
+        assert_eq!(value_of(&stored, DEADLINE).is_some(), has_deadline);
+    }
+}
+
+#[test]
 fn a_new_value_in_a_copy_acts() {
     let renamed = copy_of(&STORED_AT_ONCE, &[(MESSAGE_ID, "order-8")]);
     let checked = produce(&[renamed], HeaderRules::default()).unwrap();
@@ -525,7 +534,7 @@ fn an_overdue_record_keeps_its_time_and_loses_its_other_commands() {
         let checked = check_produce(Some(batch(std::slice::from_ref(&overdue))), &rules).unwrap();
         assert_eq!(checked.held.as_ref().unwrap().keys, ["k"]);
         let stored = visible(&checked).remove(0);
-        assert_eq!(value_of(&stored, DEADLINE).is_some(), has_cancel_level);
+        assert_eq!(value_of(&stored, DEADLINE).unwrap(), SOON);
         let sent = overdue.iter().map(|(name, _)| *name);
         sent.filter(|name| value_of(&stored, name).is_some())
             .collect()

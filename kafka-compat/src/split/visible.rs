@@ -56,8 +56,8 @@ impl<'a> VisibleRecords<'a> {
         });
     }
 
-    /// Adds the record at position `at`, with a header that says which of its commands have acted. With `loses_commands`, it loses those that a
-    /// held record would have lost.
+    /// Adds the record at position `at`, with a header that says which of its commands have acted, and one for its own deadline. With
+    /// `loses_commands`, it loses the commands that a held record would have lost.
     pub(super) fn push(
         &mut self,
         (record, at): (&RecordRef<'_>, usize),
@@ -70,7 +70,8 @@ impl<'a> VisibleRecords<'a> {
         let shortened = sent.as_delivered().filter(|_| loses_commands);
         let needs_applied = (shortened.as_ref().unwrap_or(sent)).write_applied(&mut self.applied);
         let loses_headers = shortened.is_some() || sent.has_earlier_deadline;
-        if !needs_applied && !loses_headers {
+        let deadline = (sent.deadline().ok().flatten()).filter(|_| !sent.has_copied_deadline());
+        if !needs_applied && !loses_headers && deadline.is_none() {
             if let Some(changed) = &mut self.changed {
                 changed.extend_from_slice(record.encoded);
             }
@@ -91,7 +92,7 @@ impl<'a> VisibleRecords<'a> {
             self.headers.extend_from_slice(headers);
             count
         };
-        if let (Some(_), Ok(Some(deadline))) = (shortened, sent.deadline()) {
+        if let Some(deadline) = deadline {
             put_header(
                 &mut self.headers,
                 DEADLINE.as_bytes(),

@@ -13,10 +13,7 @@ use std::{
 };
 
 use anyhow::{Context, ensure};
-use common::{
-    header_values::time_ms,
-    headers::{DEADLINE, DELIVER_BY},
-};
+use common::{header_values::time_ms, headers::DEADLINE};
 use proto::admin::v1 as pb;
 use rustix::{
     event::{PollFd, PollFlags, Timespec, poll},
@@ -104,10 +101,10 @@ fn input_file(value: &[u8]) -> io::Result<File> {
     Ok(file)
 }
 
-/// Returns the deadline of a record. One without a delivery time still has its own header.
+/// Returns the deadline of a record. Its `chronos-deliver-by` can be a copy from another record.
 pub(super) fn deadline(delivery: &pb::Delivery) -> Option<i64> {
     let mut headers = delivery.headers.iter();
-    let last = headers.rfind(|header| [DEADLINE, DELIVER_BY].contains(&header.key.as_str()))?;
+    let last = headers.rfind(|header| header.key == DEADLINE)?;
     time_ms(last.value.as_deref()?)
 }
 

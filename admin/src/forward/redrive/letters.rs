@@ -156,7 +156,7 @@ impl<'a> Letters<'a> {
                 let is_own = |source: &Source| {
                     source.identity.is_some() || topics.contains_key(&source.place.topic)
                 };
-                if !ledger.is_redriven(*partition, position(&message))
+                if !ledger.is_redriven((self.topic, *partition), position(&message))
                     && let Some(source) = Source::of(&message, self.connection.job).filter(is_own)
                 {
                     bytes += message.key_len() + message.payload_len();

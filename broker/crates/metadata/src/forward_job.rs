@@ -128,7 +128,7 @@ pub enum ForwardCommand {
     },
     /// Gives a job the options that the settings define. Creates the job if there is none.
     Define {
-        /// The job. An existing one stays paused. If the target, or both topics of a pull job, are the same, it also keeps its creation time, its progress and its request.
+        /// The job. An existing one stays paused, and a forward job keeps a seek that waits. If the target, or both topics of a pull job, are the same, it also keeps its creation time, its progress and its request.
         job: Box<ForwardJob>,
     },
     /// Pauses or resumes a job.
@@ -203,6 +203,11 @@ impl ForwardCommand {
                         job.created_ms = known.created_ms;
                         job.progress = known.progress.clone();
                         job.request = known.request;
+                    } else if job.options.pull.is_none() {
+                        job.request = known.request.filter(|request| {
+                            matches!(request.action, JobAction::Seek(_))
+                                && !known.progress.has_done(request)
+                        });
                     }
                 }
                 jobs.insert(job.id.clone(), Arc::new(job));
@@ -260,6 +265,18 @@ mod tests {
             progress: ForwardProgress::default(),
             request: None,
         })
+    }
+
+    #[test]
+    fn a_waiting_seek_follows_a_corrected_address() {
+        for (action, is_kept) in [(JobAction::Seek(5), true), (JobAction::Redrive, false)] {
+            let (mut jobs, request) = (BTreeMap::new(), JobRequest { id: 1, action });
+            let id = "j".into();
+            ForwardCommand::Create { job: job("a:1", 1) }.apply(&mut jobs);
+            ForwardCommand::Request { id, request }.apply(&mut jobs);
+            ForwardCommand::Define { job: job("b:1", 2) }.apply(&mut jobs);
+            assert_eq!(jobs["j"].request, is_kept.then_some(request));
+        }
     }
 
     #[test]

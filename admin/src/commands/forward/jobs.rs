@@ -6,7 +6,10 @@ use anyhow::bail;
 use output::{Format, confirm};
 use proto::admin::v1 as pb;
 
-use super::{Client, Direction, describe, get, pull_options};
+use super::{
+    describe::{self, pull_options},
+    service::{Client, Direction, get},
+};
 use crate::grpc;
 
 /// The name of a job that was given none.

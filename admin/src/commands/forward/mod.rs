@@ -5,27 +5,22 @@ mod jobs;
 pub(super) mod pull;
 mod request;
 mod run;
+mod service;
 mod start;
 mod worker;
 
-use std::{process::ExitCode, time::Duration};
+use std::process::ExitCode;
 
 use clap::Subcommand;
 use output::Format;
-use proto::admin::v1::{self as pb, forward_service_client::ForwardServiceClient};
+use proto::admin::v1 as pb;
 
-use self::describe::pull_options;
-use self::request::{RedriveArgs, SeekArgs};
-pub use self::{run::RunArgs, start::StartArgs};
-use crate::{
-    endpoint::Endpoint,
-    grpc::{self, Channel},
-    target::Target,
+use self::{
+    request::{RedriveArgs, SeekArgs},
+    service::{Direction, client},
 };
-
-const TIMEOUT: Duration = Duration::from_secs(10);
-
-type Client = ForwardServiceClient<Channel>;
+pub use self::{run::RunArgs, start::StartArgs};
+use crate::target::Target;
 
 /// A command about forwarding.
 #[derive(Debug, Subcommand)]
@@ -97,52 +92,4 @@ pub(super) async fn run(
         }
         ForwardCommand::Stop { job } => jobs::stop(connect().await?, format, direction, job).await,
     }
-}
-
-/// The kind of a job.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Direction {
-    Forward,
-    Pull,
-}
-
-impl Direction {
-    const fn command(self) -> &'static str {
-        match self {
-            Self::Forward => "forward",
-            Self::Pull => "pull",
-        }
-    }
-
-    /// Fails if a job is of the other kind.
-    fn check(self, job: pb::ForwardJob) -> anyhow::Result<pb::ForwardJob> {
-        let own = if pull_options(&job).is_some() {
-            Self::Pull
-        } else {
-            Self::Forward
-        };
-        anyhow::ensure!(
-            own == self,
-            "{} is a job of `chronosctl {}`",
-            job.job_id,
-            own.command()
-        );
-        Ok(job)
-    }
-}
-
-async fn client(admin: &Endpoint) -> anyhow::Result<Client> {
-    let channel = grpc::connect(admin, Some(TIMEOUT)).await?;
-    Ok(Client::new(channel))
-}
-
-/// Asks the node for a job.
-async fn get(client: &mut Client, job: &str) -> anyhow::Result<pb::ForwardJob> {
-    let request = pb::GetForwardJobRequest { job_id: job.into() };
-    let answer = client.get_forward_job(request).await;
-    Ok(answer
-        .map_err(grpc::to_error)?
-        .into_inner()
-        .job
-        .unwrap_or_default())
 }

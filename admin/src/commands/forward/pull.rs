@@ -10,8 +10,10 @@ use proto::admin::v1::{self as pb, cluster_service_client::ClusterServiceClient}
 
 pub use self::start::StartArgs;
 use super::{
-    Direction::Pull,
-    RedriveArgs, SeekArgs, client, describe, jobs, pull_options, request,
+    describe::{self, pull_options},
+    jobs,
+    request::{self, RedriveArgs, SeekArgs},
+    service::{Direction::Pull, client},
     start::wait_while,
     worker::{self, Work},
 };

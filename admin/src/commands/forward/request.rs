@@ -10,7 +10,10 @@ use serde::Serialize;
 use tokio::time::{Instant, sleep};
 use tonic::{Code, Status};
 
-use super::{Client, Direction, describe, get, jobs};
+use super::{
+    describe, jobs,
+    service::{Client, Direction, get},
+};
 use crate::{
     commands::group::UPGRADE_ADVICE,
     grpc,

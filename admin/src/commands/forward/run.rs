@@ -12,6 +12,7 @@ use tokio::sync::watch;
 
 use super::{
     describe,
+    service::Direction,
     worker::{self, Work},
 };
 use crate::{
@@ -107,13 +108,7 @@ pub(super) async fn run(
             settings.topics.clear();
             Ok(work(settings, &options, format))
         };
-        return worker::run_job(
-            &admin,
-            (super::Direction::Forward, &name),
-            &mut stop,
-            &work_of,
-        )
-        .await;
+        return worker::run_job(&admin, (Direction::Forward, &name), &mut stop, &work_of).await;
     }
     ensure!(
         args.at_least_once || args.progress_file.is_none(),

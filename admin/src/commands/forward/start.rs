@@ -8,7 +8,10 @@ use common::Retry;
 use output::Format;
 use proto::admin::v1 as pb;
 
-use super::{Client, client, describe, get, jobs};
+use super::{
+    describe, jobs,
+    service::{Client, client, get},
+};
 use crate::{
     address::{self, KAFKA_PORT},
     endpoint::Endpoint,

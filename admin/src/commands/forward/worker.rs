@@ -6,7 +6,7 @@ use anyhow::bail;
 use proto::admin::v1 as pb;
 use tokio::{runtime::Handle, task};
 
-use super::{Direction, client, get};
+use super::service::{Direction, client, get};
 use crate::{
     endpoint::Endpoint,
     job::{Control, End, Reporter, Status},

@@ -114,7 +114,7 @@ admin/src/pull/state.rs: offset epoch timestamp
 admin/src/job/progress.rs: next_offset topic_id leader_epoch? epoch_start? last_timestamp?
 admin/src/job/request.rs: request_id has_failed message
 admin/src/job/request.rs: request_id ends dead_letters sent superseded discarded open reason
-admin/src/forward/ledger.rs: version is_ahead_of_target has_moved dead_letters open_dead_letters dead_letter_topic last_redriven redrive outcome
+admin/src/forward/ledger.rs: version target is_ahead_of_target has_moved dead_letters open_dead_letters last_redriven redrive outcome
 admin/src/forward/ledger.rs: offset timestamp
 admin/src/forward/progress.rs: worker
 admin/src/contexts.rs: current contexts

@@ -515,7 +515,7 @@ fn a_segment_that_ends_before_the_journal_goes_on_is_refused() {
     let synced = node.disk.bytes(&path).unwrap().len();
     model.append(&node, 1, 10).unwrap();
     node.round().unwrap();
-    let acked = node.high_watermarks();
+    let (acked, written) = (node.high_watermarks(), node.disk.bytes(&path).unwrap());
     let disk = node.disk.crash(0);
     let whole = disk.bytes(&path).unwrap();
     model.check_reopened(
@@ -533,7 +533,7 @@ fn a_segment_that_ends_before_the_journal_goes_on_is_refused() {
     let cut = cut.crash(0);
     assert_eq!(Node::open(&cut, model.incarnations).err(), Some(why));
     let kept = cut.bytes(&dir_of(1).join("meta/unreplayed.bytes"));
-    assert_eq!(kept.unwrap(), &whole[synced..]);
+    assert_eq!(kept.unwrap(), &written[synced..]);
 }
 
 /// A topic is deleted and created again while the journal has bytes of the first one, and the node stops while it creates the folder.

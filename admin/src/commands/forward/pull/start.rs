@@ -11,7 +11,11 @@ use tokio::time::Instant;
 use crate::{
     address::{self, KAFKA_PORT},
     commands::forward::{
-        Client, describe, get, jobs, pull_options, request::position, start::has_old_report,
+        describe::{self, pull_options},
+        jobs,
+        request::position,
+        service::{Client, get},
+        start::has_old_report,
     },
     forward, grpc,
     job::ClientSettings,

@@ -1,0 +1,63 @@
+//! Connects to the node's service for the jobs of both directions.
+
+use std::time::Duration;
+
+use proto::admin::v1::{self as pb, forward_service_client::ForwardServiceClient};
+
+use super::describe::pull_options;
+use crate::{
+    endpoint::Endpoint,
+    grpc::{self, Channel},
+};
+
+const TIMEOUT: Duration = Duration::from_secs(10);
+
+pub(super) type Client = ForwardServiceClient<Channel>;
+
+/// The kind of a job.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Direction {
+    Forward,
+    Pull,
+}
+
+impl Direction {
+    pub(super) const fn command(self) -> &'static str {
+        match self {
+            Self::Forward => "forward",
+            Self::Pull => "pull",
+        }
+    }
+
+    /// Fails if a job is of the other kind.
+    pub(super) fn check(self, job: pb::ForwardJob) -> anyhow::Result<pb::ForwardJob> {
+        let own = if pull_options(&job).is_some() {
+            Self::Pull
+        } else {
+            Self::Forward
+        };
+        anyhow::ensure!(
+            own == self,
+            "{} is a job of `chronosctl {}`",
+            job.job_id,
+            own.command()
+        );
+        Ok(job)
+    }
+}
+
+pub(super) async fn client(admin: &Endpoint) -> anyhow::Result<Client> {
+    let channel = grpc::connect(admin, Some(TIMEOUT)).await?;
+    Ok(Client::new(channel))
+}
+
+/// Asks the node for a job.
+pub(super) async fn get(client: &mut Client, job: &str) -> anyhow::Result<pb::ForwardJob> {
+    let request = pb::GetForwardJobRequest { job_id: job.into() };
+    let answer = client.get_forward_job(request).await;
+    Ok(answer
+        .map_err(grpc::to_error)?
+        .into_inner()
+        .job
+        .unwrap_or_default())
+}

@@ -200,6 +200,7 @@ def test_a_start_fails_if_the_way_back_cannot_work(node: Node, scratch: Path) ->
         job.expect("a")
 
 
+@pytest.mark.slow
 def test_a_job_that_returns_to_its_first_cluster_repeats_nothing(node: Node, scratch: Path) -> None:
     with Node(scratch / "a", scratch / "a.log") as a, Node(scratch / "b", scratch / "b.log") as b:
         first, second = (Job(node, other.kafka, "t", config={"chronos.schedule.enable": "false"}) for other in (a, b))

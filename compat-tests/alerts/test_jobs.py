@@ -1,6 +1,7 @@
 """Faults of replay, forward and pull jobs, and of the backup."""
 
 import os
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
@@ -40,19 +41,28 @@ def test_the_other_cluster_is_down(prometheus: Prometheus, watched: Node, scratc
             ctl(watched, "pull resume inbox")
 
 
-def test_dead_letters_of_jobs(prometheus: Prometheus, watched: Node, scratch: Path) -> None:
-    with Node(scratch / "other", scratch / "other.log", SETTINGS) as other:
-        ctl(other, "topic create inbox -c chronos.schedule.enable=false", "topic create out -c max.message.bytes=500", "topic create dlq.out.back")
-        ctl(watched, "topic create out", f"pull start inbox --from {other.kafka} --into out --back")
-        with prometheus.fault("the other cluster refuses a large record", "JobDeadLetters"):
-            ctl(other, f"produce inbox -v {'x' * 1000}")
-        with prometheus.advice("raise its limit, `forward redrive`", "JobDeadLetters"):
-            ctl(other, "topic alter out -c max.message.bytes=5000")
-            ctl(watched, "forward redrive out.back")
-        with prometheus.fault("a record of the inbox has an invalid delay", "JobDeadLetters"):
-            ctl(other, "produce inbox -v v -H chronos-deliver-after=soon")
-        with prometheus.advice("`pull redrive --discard`", "JobDeadLetters"):
-            ctl(watched, "pull redrive --discard")
+@pytest.fixture
+def other(watched: Node, scratch: Path) -> Iterator[Node]:
+    """Returns a cluster from which the watched node pulls, and which refuses large records on the way back."""
+    with Node(scratch / "other", scratch / "other.log", SETTINGS) as node:
+        ctl(node, "topic create inbox -c chronos.schedule.enable=false", "topic create out -c max.message.bytes=500", "topic create dlq.out.back")
+        ctl(watched, "topic create out", f"pull start inbox --from {node.kafka} --into out --back")
+        yield node
+
+
+def test_dead_letters_of_a_forward_job(prometheus: Prometheus, watched: Node, other: Node) -> None:
+    with prometheus.fault("the other cluster refuses a large record", "JobDeadLetters"):
+        ctl(other, f"produce inbox -v {'x' * 1000}")
+    with prometheus.advice("raise its limit, `forward redrive`", "JobDeadLetters"):
+        ctl(other, "topic alter out -c max.message.bytes=5000")
+        ctl(watched, "forward redrive out.back")
+
+
+def test_dead_letters_of_a_pull_job(prometheus: Prometheus, watched: Node, other: Node) -> None:
+    with prometheus.fault("a record of the inbox has an invalid delay", "JobDeadLetters"):
+        ctl(other, "produce inbox -v v -H chronos-deliver-after=soon")
+    with prometheus.advice("`pull redrive --discard`", "JobDeadLetters"):
+        ctl(watched, "pull redrive --discard")
 
 
 def test_a_failed_replay_job(prometheus: Prometheus, watched: Node) -> None:

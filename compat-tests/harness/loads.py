@@ -236,8 +236,9 @@ class Groups(Part):
                 pending.clear()
                 committed = time.monotonic()
         with self.leaving if "group.protocol" in settings else contextlib.nullcontext():
-            # A revocation within close() can hang while it holds Python's lock.
+            # A callback within close() can hang while it holds Python's lock. The first poll serves an assignment that has just arrived.
             c.unsubscribe()
+            c.poll(0.2)
             revoked_by = time.monotonic() + 2
             while c.assignment() and time.monotonic() < revoked_by:
                 c.poll(0.01)

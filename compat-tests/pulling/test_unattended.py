@@ -290,4 +290,4 @@ def test_reminders_return_once_through_the_changes_of_three_brokers(cluster: Clu
         arrived = Counter(record.value().decode() for record in [*found, *returned()])
         print(f"{wanted.total()} to arrive: {(wanted - arrived).total()} missing, {(arrived - wanted).total()} others or doubles")
         assert arrived == +wanted and counts(job.status()["back"]) == (0, 0)
-        assert sum(row["held"] for row in ctl(node, "schedule", "stats", "-t", "t")) == 1_000
+        assert sum(row["count"] for row in ctl(node, "schedule", "stats", "-t", "t")) == 1_000

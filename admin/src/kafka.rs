@@ -107,6 +107,9 @@ pub fn read_failed(topic: &str, error: KafkaError) -> anyhow::Error {
         Some(RDKafkaErrorCode::TopicAuthorizationFailed) => {
             wire::denied(Operation::Read, Resource::topic(topic))
         }
+        Some(RDKafkaErrorCode::InvalidMessage) => anyhow::anyhow!(
+            "a batch of its log is damaged (CORRUPT_MESSAGE); chronosctl cluster health names the partition and the offsets"
+        ),
         _ => error.into(),
     };
     cause.context(format!("cannot read {topic}"))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 from collections import Counter
 from contextlib import ExitStack
@@ -82,6 +83,28 @@ def a_redrive_replaces_no_newer_record_of_a_compacted_topic(node: Node, kafka: s
     alter(kafka, job.topic, "max.message.bytes=100000")
     assert "1 sent again, 1 left out" in ctl(node, "forward", "redrive", "compacted.back")[0]["message"]
     job.expect("new", LARGE)
+    ctl(node, "topic", "alter", job.topic, "-c", "max.message.bytes=2000")
+    job.send({f"old {LARGE}": {}, "newer": {}}, key="replaced")
+    job.expect("new", LARGE, "newer")
+    ctl(node, "topic", "alter", job.topic, "--reset", "max.message.bytes")
+    assert "letters: 1 left out" in ctl(node, "pull", "redrive", job.inbox)[0]["message"]
+
+
+def a_redrive_that_was_interrupted_before_the_window_asks_first(node: Node, kafka: str) -> None:
+    job = new_job(node, kafka, "interrupted").start()
+    ctl(node, "topic", "alter", job.topic, "-c", "max.message.bytes=2000")
+    job.send({LARGE: {}})
+    wait_until("a dead letter", lambda: counts(job.status()) == (1, 1), WAIT_S, 0.2)
+    ctl(node, "topic", "alter", job.topic, "--reset", "max.message.bytes")
+    job.stop()
+    job.start("--external-worker")
+    stored = job.rpc("GetPullState") or {}
+    state = json.dumps(json.loads(stored["value"]) | {"redriven_since": 1})
+    assert job.rpc("SavePullState", version=stored["version"], value=state) is not None
+    job.start("--replace")
+    assert "repeat the redrive to accept duplicates" in node.ctl("pull", "redrive", job.inbox).stderr
+    ctl(node, "pull", "redrive", job.inbox)
+    job.expect(LARGE)
 
 
 def a_pulled_dead_letter_undoes_no_cancel(node: Node, kafka: str) -> None:
@@ -125,6 +148,13 @@ def a_change_of_mode_repeats_nothing_and_a_seek_does(node: Node, kafka: str) -> 
     ctl(node, "forward", "resume", "mode.back")
     job.waits_for("earlier ones are deleted: 1")
     job.expect(*"abcabcc")
+    ctl(node, "forward", "pause", "mode.back")
+    wait_until("the worker has ended", lambda: not job.status()["back"]["worker_process_id"], WAIT_S, 0.1)
+    ctl(node, "produce", job.topic, "-v", "skipped")
+    ctl(node, "forward", "seek", "mode.back", "--to", "latest")
+    ctl(node, "produce", job.topic, "-v", "d")
+    ctl(node, "forward", "resume", "mode.back")
+    job.expect(*"abcabccd")
 
 
 def consumers_of_etf1_get_the_same_partitions_and_headers(node: Node, kafka: str) -> None:
@@ -148,6 +178,7 @@ def test_no_refused_record_is_lost_unseen(node: Node, scratch: Path) -> None:
         for case in (
             refused_records_are_counted_and_sent_again_once, a_redrive_replaces_no_newer_record_of_a_compacted_topic, a_pulled_dead_letter_undoes_no_cancel,
             a_late_topic_and_old_timestamps_cost_no_record, a_change_of_mode_repeats_nothing_and_a_seek_does, consumers_of_etf1_get_the_same_partitions_and_headers,
+            a_redrive_that_was_interrupted_before_the_window_asks_first,
         ):
             case(node, kafka.address)
 

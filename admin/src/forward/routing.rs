@@ -37,7 +37,7 @@ pub(super) enum Route<'a> {
 
 impl Routing {
     /// Returns the topic for records that name none.
-    pub(super) fn topic(&self, source: &str) -> String {
+    pub(crate) fn topic(&self, source: &str) -> String {
         format!("{}{source}", self.prefix)
     }
 
@@ -49,6 +49,19 @@ impl Routing {
         target_count: usize,
     ) -> Option<i32> {
         (source_count == target_count && !self.has_partitioner).then_some(source)
+    }
+
+    /// Returns the topic and the key with which a record is forwarded, if it is and has a key. `default` is the topic for records that name none.
+    pub(crate) fn destination<'a>(
+        &self,
+        default: &'a str,
+        key: Option<&'a [u8]>,
+        headers: impl IntoIterator<Item = Header<'a>>,
+    ) -> Option<(&'a str, &'a [u8])> {
+        match self.route(default, headers) {
+            Route::To(topic, new_key) => Some((topic, new_key.or(key)?)),
+            Route::Skip | Route::Refuse(_) => None,
+        }
     }
 
     /// Decides where a record goes. `default` is the topic for records that name none.

@@ -11,8 +11,7 @@ use super::{
     worker::Worker,
 };
 use crate::{
-    job::request::{Outcome, removed_before, seek_time},
-    time::now_ms,
+    job::request::{Outcome, removed_before},
     wire::{EARLIEST, LATEST, TopicPartition},
 };
 
@@ -21,8 +20,11 @@ struct Goal {
     place: TopicPartition,
     topic_id: Uuid,
     next: i64,
-    /// The start of the log.
+    /// The start and the end of the log.
     first: i64,
+    end: i64,
+    /// Whether `next` is the first record that remains, and earlier ones are deleted.
+    is_behind_deleted: bool,
 }
 
 /// Changes the progress, and stores it together with the outcome.
@@ -32,13 +34,24 @@ pub(super) fn run(
     request: &pb::JobRequest,
     stored: &mut Stored,
 ) -> Result<(), Failure> {
-    let time = seek_time(request, now_ms());
-    let goals =
+    // The end is that of the time of the request, since a paused job can begin much later.
+    let is_to_end = request.time == LATEST;
+    let time = if is_to_end {
+        request.request_id
+    } else {
+        request.time
+    };
+    let mut goals =
         find(&mut worker.catalog, time).map_err(|error| Failure::Source(format!("{error:#}")))?;
     let (mut back, mut forward) = (0, 0);
-    for goal in &goals {
+    for goal in &mut goals {
         let old = (stored.partitions.get(&goal.place)).filter(|old| old.topic_id == goal.topic_id);
-        let distance = goal.next - old.map_or(goal.first, |old| old.next_offset.max(goal.first));
+        let before = old.map_or(goal.first, |old| old.next_offset.max(goal.first));
+        if is_to_end {
+            // An old record can have a timestamp in the future.
+            goal.next = goal.next.max(before.min(goal.end));
+        }
+        let distance = goal.next - before;
         back += (-distance).max(0);
         forward += distance.max(0);
     }
@@ -50,12 +63,10 @@ pub(super) fn run(
         );
         return worker.give_up(target, Outcome::new(request.request_id, Err(why)));
     }
-    let removed = goals
-        .iter()
-        .filter(|goal| goal.first > 0 && goal.next == goal.first);
+    let removed = goals.iter().filter(|goal| goal.is_behind_deleted);
     let message = format!(
         "the job forwards {back} offsets again, and skips {forward}{}",
-        removed_before(time, removed.count())
+        removed_before(request.time, removed.count())
     );
     let progress: Vec<_> = goals.into_iter().map(Goal::into_progress).collect();
     let mut ledger = worker.ledger.next();
@@ -80,16 +91,22 @@ fn find(catalog: &mut Catalog, time: i64) -> anyhow::Result<Vec<Goal>> {
     let mut offsets = |time| catalog.offsets(places.iter().map(|(place, _)| place), time);
     // The ends come first, so that a record which is appended between the calls is not skipped.
     let (ends, found, firsts) = (offsets(LATEST)?, offsets(time)?, offsets(EARLIEST)?);
+    // The log can begin with offsets that have no visible record.
+    let first_records = offsets(0)?;
     let all = places
         .into_iter()
-        .zip(firsts)
+        .zip(firsts.into_iter().zip(first_records))
         .zip(found.into_iter().zip(ends));
-    let goals = all.map(|(((place, topic_id), first), (found, end))| Goal {
-        place,
-        topic_id,
-        next: if found < 0 { end } else { found },
-        first,
-    });
+    let goals = all.map(
+        |(((place, topic_id), (first, first_record)), (found, end))| Goal {
+            place,
+            topic_id,
+            next: if found < 0 { end } else { found },
+            first,
+            end,
+            is_behind_deleted: first > 0 && found == first_record,
+        },
+    );
     Ok(goals.collect())
 }
 

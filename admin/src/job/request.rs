@@ -5,10 +5,6 @@ use std::collections::BTreeMap;
 use proto::admin::v1 as pb;
 use serde::{Deserialize, Serialize};
 
-use crate::wire::LATEST;
-
-/// A worker that runs begins a request within this time.
-const LATE_MS: i64 = 20_000;
 const FAILURES_MAX: u32 = 5;
 
 /// The outcome of a request.
@@ -38,14 +34,6 @@ impl Outcome {
             failed: self.has_failed,
             message: self.message.clone(),
         }
-    }
-}
-
-/// Returns the timestamp of ListOffsets for a seek. A worker that is late must not skip the records since the request.
-pub(crate) fn seek_time(request: &pb::JobRequest, now_ms: i64) -> i64 {
-    match request.time {
-        LATEST if now_ms - request.request_id > LATE_MS => request.request_id,
-        time => time,
     }
 }
 
@@ -175,18 +163,6 @@ impl Redrive {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_late_seek_to_the_end_goes_to_the_time_of_its_request() {
-        let request = |time| pb::JobRequest {
-            request_id: 1_000,
-            time,
-            ..Default::default()
-        };
-        assert_eq!(seek_time(&request(LATEST), 2_000), LATEST);
-        assert_eq!(seek_time(&request(LATEST), 60_000), 1_000);
-        assert_eq!(seek_time(&request(7), 60_000), 7);
-    }
 
     #[test]
     fn a_request_is_given_up_after_failures_in_a_row() {

@@ -163,10 +163,20 @@ impl Inbox {
 
     /// Returns the settings of the topic; none if the user may not describe them.
     pub(super) async fn settings(&self) -> anyhow::Result<BTreeMap<String, String>> {
+        self.settings_of(&self.name).await
+    }
+
+    /// Returns whether a topic of the inbox's cluster is compacted; `None` if the cluster does not say.
+    pub(super) async fn is_compacted(&self, topic: &str) -> Option<bool> {
+        let settings = self.settings_of(topic).await.ok()?;
+        Some(settings.get("cleanup.policy")?.contains("compact"))
+    }
+
+    async fn settings_of(&self, topic: &str) -> anyhow::Result<BTreeMap<String, String>> {
         let admin: AdminClient<Events> = self.config.create_with_context(Events::default())?;
         let options = AdminOptions::new().request_timeout(Some(TIMEOUT));
         let described = admin
-            .describe_configs([&ResourceSpecifier::Topic(&self.name)], &options)
+            .describe_configs([&ResourceSpecifier::Topic(topic)], &options)
             .await;
         let entries = described
             .into_iter()

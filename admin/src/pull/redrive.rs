@@ -1,5 +1,7 @@
 //! Sends the open dead letters of a job to its topic again, or discards them. They keep their message ids, so a round that is repeated after a
-//! crash stores nothing twice. The job pulls between two rounds.
+//! crash stores nothing twice; if the ids have expired by then, its dead letters stay open. The job pulls between two rounds.
+
+mod keys;
 
 use std::{
     collections::{BTreeMap, HashMap, HashSet},
@@ -10,6 +12,7 @@ use anyhow::bail;
 use proto::admin::v1 as pb;
 use rdkafka::Message;
 
+use self::keys::{Key, Keys};
 use super::{
     dead_letter::Letter,
     inbox,
@@ -18,26 +21,19 @@ use super::{
     topic::Outcome,
 };
 use crate::{
-    batch::{Batch, Record},
+    batch::Batch,
     job::{
         Stop,
         request::{Redrive, Verdict},
         scan::scan,
     },
     kafka::{self, Reader},
+    time::now_ms,
 };
 
 /// The limits of a round. Each dead letter takes a request, and deliveries wait meanwhile.
 const LETTERS_MAX: usize = 200;
 const BYTES_MAX: usize = 32 << 20;
-
-/// A key by which a record replaces or cancels another one.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-enum Key {
-    Schedule(Vec<u8>),
-    /// The record key, in a compacted topic.
-    Record(Vec<u8>),
-}
 
 /// The last offsets of some keys in a partition of the inbox.
 struct LastOffsets {
@@ -91,7 +87,7 @@ async fn next_round(
     } else {
         end
     };
-    session.state.redriven_below = Some(next);
+    (session.state.redriven_below, session.state.redriven_since) = (Some(next), None);
     if next >= end {
         (session.state.redrive, session.state.outcome) = (None, Some(redrive.outcome()));
     } else {
@@ -135,15 +131,24 @@ async fn send_some(
         .iter()
         .filter_map(|message| Some((message.offset(), Letter::of(&inbox::record(message)?)?)));
     let letters: Vec<_> = letters.collect();
+    let records = letters.iter().map(|(_, letter)| &letter.record).collect();
+    let keys = Keys::find(session, rules, records).await;
     let last = last_offsets(
         session,
-        rules,
+        (rules, &keys),
         letters.iter().map(|(_, letter)| letter),
         stop,
     )?;
+    let is_in_doubt =
+        (session.state.redriven_since).is_some_and(|since| since < session.ids_since());
+    session.state.redriven_since.get_or_insert_with(now_ms);
+    session.save(true).await?;
     for (offset, letter) in letters {
-        let verdict = match objection(session, rules, &letter, &last).await? {
+        let verdict = match objection(session, (rules, &keys), &letter, &last).await? {
             Some(verdict) => verdict,
+            None if is_in_doubt => Verdict::Open(
+                "an interrupted redrive may have sent it, and its message id has left chronos.dedup.window.ms; repeat the redrive to accept duplicates".to_owned(),
+            ),
             None => send(session, rules, &letter).await?,
         };
         if let Verdict::Open(why) = &verdict {
@@ -164,17 +169,6 @@ async fn send_some(
     Ok(next)
 }
 
-fn keys(session: &Session<'_>, rules: &Rules, record: &Record<'_>) -> Vec<Key> {
-    let of_schedule = rules
-        .schedule_key(record)
-        .map(|key| Key::Schedule(key.to_vec()));
-    let of_record = record.key.filter(|_| session.topic.is_compacted);
-    (of_schedule
-        .into_iter()
-        .chain(of_record.map(|key| Key::Record(key.to_vec()))))
-    .collect()
-}
-
 /// Returns whether a dead letter is from the inbox that the job has now.
 fn is_of_inbox(rules: &Rules, letter: &Letter<'_>) -> bool {
     letter.id == rules.id((letter.partition, letter.origin))
@@ -183,13 +177,13 @@ fn is_of_inbox(rules: &Rules, letter: &Letter<'_>) -> bool {
 /// Reads the inbox from the first dead letter with a key on, in each partition.
 fn last_offsets<'l>(
     session: &Session<'_>,
-    rules: &Rules,
+    (rules, keys): (&Rules, &Keys<'_>),
     letters: impl Iterator<Item = &'l Letter<'l>>,
     stop: &Stop,
 ) -> anyhow::Result<BTreeMap<i32, LastOffsets>> {
     let mut wanted = BTreeMap::<i32, HashMap<Key, i64>>::new();
     for letter in letters.filter(|letter| is_of_inbox(rules, letter)) {
-        for key in keys(session, rules, &letter.record) {
+        for key in keys.of(&letter.record) {
             let of_key = wanted.entry(letter.partition).or_default().entry(key);
             let offset = of_key.or_insert(letter.origin.offset);
             *offset = letter.origin.offset.min(*offset);
@@ -207,7 +201,7 @@ fn last_offsets<'l>(
         let scanned = scan(&inbox.scanner()?, from, stop, |message| {
             for key in inbox::record(&message)
                 .iter()
-                .flat_map(|record| keys(session, rules, record))
+                .flat_map(|record| keys.of(record))
             {
                 if let Some(last) = of_keys.get_mut(&key) {
                     *last = message.offset().max(*last);
@@ -225,7 +219,7 @@ fn last_offsets<'l>(
 /// Returns the verdict for a dead letter that must not be sent.
 async fn objection(
     session: &Session<'_>,
-    rules: &Rules,
+    (rules, keys): (&Rules, &Keys<'_>),
     letter: &Letter<'_>,
     last: &BTreeMap<i32, LastOffsets>,
 ) -> anyhow::Result<Option<Verdict>> {
@@ -233,15 +227,16 @@ async fn objection(
     if letter.lacks_record() {
         return open("it has only the position of its record, which was too large or unreadable");
     }
-    let (keys, offset) = (keys(session, rules, &letter.record), letter.origin.offset);
-    if keys.is_empty() {
+    let (own, offset) = (keys.of(&letter.record), letter.origin.offset);
+    if own.is_empty() {
         return Ok(None);
     }
     let last = last
         .get(&letter.partition)
         .filter(|_| is_of_inbox(rules, letter));
-    if last.is_some_and(|last| keys.iter().any(|key| last.of_keys.get(key) > Some(&offset))) {
-        return Ok(Some(Verdict::Superseded));
+    let has_later = |key: &&Key| last.is_some_and(|last| last.of_keys.get(key) > Some(&offset));
+    if let Some(key) = own.iter().find(has_later) {
+        return Ok(Some(keys.verdict_behind(key)));
     }
     if last.is_none_or(|last| !last.remaining.contains(&offset)) {
         return open(

@@ -7,9 +7,22 @@ use super::{
     state::State,
 };
 use crate::{
-    job::request::{Outcome, removed_before, seek_time},
+    job::request::{Outcome, removed_before},
     time::now_ms,
+    wire::LATEST,
 };
+
+/// A worker that runs begins a request within this time.
+const LATE_MS: i64 = 5_000;
+
+/// Returns the timestamp of ListOffsets for a seek. A worker that is late must not skip the records since the request. One that is in time takes
+/// the end of the inbox, whose timestamps can be of any time.
+fn seek_time(request: &pb::JobRequest, now_ms: i64) -> i64 {
+    match request.time {
+        LATEST if now_ms - request.request_id > LATE_MS => request.request_id,
+        time => time,
+    }
+}
 
 /// Changes the progress, and notes the outcome. In an inbox that the job `has_pulled` from, it only skips: an old record that is pulled again
 /// could bring back one that was cancelled or replaced.
@@ -52,4 +65,21 @@ pub(super) fn run(
     };
     state.outcome = Some(Outcome::new(request.request_id, result));
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_late_seek_to_the_end_goes_to_the_time_of_its_request() {
+        let request = |time| pb::JobRequest {
+            request_id: 1_000,
+            time,
+            ..Default::default()
+        };
+        assert_eq!(seek_time(&request(LATEST), 2_000), LATEST);
+        assert_eq!(seek_time(&request(LATEST), 60_000), 1_000);
+        assert_eq!(seek_time(&request(7), 60_000), 7);
+    }
 }

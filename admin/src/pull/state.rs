@@ -33,6 +33,9 @@ pub(super) struct State {
     /// The dead letters below this offset have a verdict.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) redriven_below: Option<i64>,
+    /// The time from which the dead letters behind that offset may have been sent; `None` if none was.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) redriven_since: Option<i64>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) redrive: Option<Redrive>,
     /// The outcome of the last request.

@@ -22,19 +22,11 @@ impl Warnings {
         let pull = &settings.pull;
         // The inbox of etf1 is compacted by schedule key, and each of its records names its own topic.
         let is_checked = !pull.key_is_schedule_key;
-        let policy = if is_checked {
-            inbox
-                .settings()
-                .await
-                .unwrap_or_default()
-                .remove("cleanup.policy")
-        } else {
-            None
-        };
+        let is_compacted = is_checked && inbox.is_compacted(&pull.inbox).await == Some(true);
         let prefix = (settings.job.options.as_ref()).map_or("", |options| &options.topic_prefix);
         let back = (pull.back && is_checked).then(|| format!("{prefix}{}", pull.topic));
         Self {
-            of_inbox: policy.filter(|policy| policy.contains("compact")).map(|_| {
+            of_inbox: is_compacted.then(|| {
                 format!(
                     "the inbox {} is compacted, so it can remove records and cancels before they are pulled; set cleanup.policy=delete, unless only the last record of each key counts",
                     pull.inbox

@@ -107,7 +107,7 @@ admin/src/commands/txn/find_hanging.rs: topic partition producer_id producer_epo
 admin/src/commands/txn/list.rs: transactional_id coordinator producer_id state
 admin/src/commands/user.rs: user mechanisms
 admin/src/commands/version.rs: program version commit rustc profile data_format kafka
-admin/src/pull/state.rs: cluster_id inbox_id topic_id job_created_ms start dead_letters goes_back drops_before drops_below delivers_before? partitions redriven_below? redrive? outcome?
+admin/src/pull/state.rs: cluster_id inbox_id topic_id job_created_ms start dead_letters goes_back drops_before drops_below delivers_before? partitions redriven_below? redriven_since? redrive? outcome?
 admin/src/pull/state.rs: mark sent_since earlier
 admin/src/pull/state.rs: next last own
 admin/src/pull/state.rs: offset epoch timestamp

@@ -16,7 +16,7 @@ use crate::{
         dead_letter::{Identity, Source},
         failure::Failure,
         progress_topic::cleanup_policy,
-        routing::{Route, Routing},
+        routing::Routing,
         target::Connection,
     },
     job::{request::Verdict, scan::scan},
@@ -133,10 +133,7 @@ impl<'r> LaterKeys<'r> {
             let default = routing.topic(&place.topic);
             self.read(&place, first..i64::MAX, |record, topic_id| {
                 let headers = record_headers::of(&record).into_iter().flatten();
-                let destination = match routing.route(&default, headers) {
-                    Route::To(topic, key) => key.or(record.key()).map(|key| (topic, key)),
-                    Route::Skip | Route::Refuse(_) => None,
-                };
+                let destination = routing.destination(&default, record.key(), headers);
                 let identity = Identity::of(&record, topic_id);
                 seen.note((&place, record.offset(), identity), destination);
             })?;

@@ -160,9 +160,11 @@ async fn wait_for_start(
         if is_old || job.problem.is_empty() {
             well_at = Instant::now();
         }
-        if well_at.elapsed() > PROBLEM_TIMEOUT
-            || tokio::select! { has_time = retry.pause() => !has_time, () = stop.next() => true }
-        {
+        let has_time = tokio::select! {
+            has_time = retry.pause() => has_time,
+            () = stop.next() => return Ok(Err("the command was interrupted".into())),
+        };
+        if !has_time || well_at.elapsed() > PROBLEM_TIMEOUT {
             let silent = || "its worker has not reported yet; see the log of the node".into();
             return Ok(Err(describe::problem(&job).unwrap_or_else(silent)));
         }

@@ -24,7 +24,7 @@ pub(super) enum MissingFolder {
     Alone(PathBuf),
     /// The node runs alone, and would give out the offsets of lost records again.
     #[error(
-        "{dir} has lost its last records; restore it, or {remedy} to give them up, and restart the node; nothing was changed"
+        "{dir} has lost its last records; restore it, or {remedy} to give them up, and restart the node; nothing was changed. New records then get their offsets: first move the groups that are past the end with chronosctl group seek"
     )]
     Shorter { dir: PathBuf, remedy: &'static str },
     /// The partition waits for this replica.

@@ -57,7 +57,8 @@ impl Login {
                 format!("the {option} is missing; set sasl.{option}, or sasl.jaas.config")
             })
         };
-        let (user, password) = (take("username")?, Secret::new(take("password")?));
+        let user = take("username")?;
+        let password = Secret::new(take("password")?);
         Ok(Self::Password {
             scram,
             password: Password::new(file.path.clone(), user.clone(), password),

@@ -151,7 +151,8 @@ mod tests {
 
     #[test]
     fn a_policy_violation_refuses_a_record_only_after_minutes() {
-        let (mut throttling, start) = (Fault::default(), Instant::now());
+        let mut throttling = Fault::default();
+        let start = Instant::now();
         let refusals = [0, 1, 2, 3, 4, 5, 6, 9].map(|minute| {
             let failure = Failure::new(&KafkaError::MessageProduction(Code::PolicyViolation), None);
             matches!(

@@ -29,7 +29,7 @@ use crate::{
     wire::TopicInfo,
 };
 
-/// What the refusals of the target have shown. It outlasts a session, because a refusal can end one.
+/// The state of the search for a dead letter that the target refuses. It outlasts a session, because a refusal can end one.
 #[derive(Debug, Default)]
 pub(super) struct Refused {
     /// How many dead letters the next transaction may have.
@@ -83,7 +83,8 @@ impl Round<'_, '_, '_> {
 
     /// Returns the redrive of the request. The first round stores where it ends.
     fn begin(&mut self, topic: &Letters<'_>) -> Result<Redrive, Unreadable> {
-        let (mut ledger, request_id) = (self.worker.ledger.next(), self.request.request_id);
+        let mut ledger = self.worker.ledger.next();
+        let request_id = self.request.request_id;
         if let Some(begun) = (ledger.redrive.take()).filter(|begun| begun.request_id == request_id)
         {
             return Ok(begun);
@@ -163,7 +164,8 @@ impl Round<'_, '_, '_> {
         };
         (0..missing).for_each(|_| redrive.count(&verdict));
         ledger.open_dead_letters = redrive.open + later;
-        (ledger.redrive, ledger.outcome) = (None, Some(redrive.outcome()));
+        ledger.redrive = None;
+        ledger.outcome = Some(redrive.outcome());
         self.store(ledger)
     }
 
@@ -187,7 +189,8 @@ impl Round<'_, '_, '_> {
         {
             return open(cause.clone());
         }
-        let (routing, place) = (self.routing(), &letter.source.place);
+        let routing = self.routing();
+        let place = &letter.source.place;
         let default = routing.topic(&place.topic);
         let headers = || record_headers::of(record).into_iter().flatten();
         let topic = match routing.route(&default, headers()) {
@@ -261,7 +264,8 @@ impl Round<'_, '_, '_> {
                 }
                 Err(failure) => return Err(failure),
             }
-            (letters, plans) = (later, later_plans);
+            letters = later;
+            plans = later_plans;
         }
         Ok(())
     }
@@ -278,7 +282,8 @@ impl Round<'_, '_, '_> {
         letters: &[Letter<'_>],
         plans: &[Result<Planned<'_>, Verdict>],
     ) -> Result<(), Failure> {
-        let (mut ledger, mut sent) = (self.worker.ledger.next(), 0);
+        let mut ledger = self.worker.ledger.next();
+        let mut sent = 0;
         self.target.begin()?;
         for (letter, plan) in letters.iter().zip(plans) {
             let verdict = plan.as_ref().map_or_else(Verdict::clone, |_| Verdict::Sent);

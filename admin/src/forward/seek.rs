@@ -43,7 +43,8 @@ pub(super) fn run(
     };
     let mut goals =
         find(&mut worker.catalog, time).map_err(|error| Failure::Source(format!("{error:#}")))?;
-    let (mut back, mut forward) = (0, 0);
+    let mut back = 0;
+    let mut forward = 0;
     for goal in &mut goals {
         let old = (stored.partitions.get(&goal.place)).filter(|old| old.topic_id == goal.topic_id);
         let before = old.map_or(goal.first, |old| old.next_offset.max(goal.first));
@@ -90,7 +91,9 @@ fn find(catalog: &mut Catalog, time: i64) -> anyhow::Result<Vec<Goal>> {
     }
     let mut offsets = |time| catalog.offsets(places.iter().map(|(place, _)| place), time);
     // The ends come first, so that a record which is appended between the calls is not skipped.
-    let (ends, found, firsts) = (offsets(LATEST)?, offsets(time)?, offsets(EARLIEST)?);
+    let ends = offsets(LATEST)?;
+    let found = offsets(time)?;
+    let firsts = offsets(EARLIEST)?;
     // The log can begin with offsets that have no visible record.
     let first_records = offsets(0)?;
     let all = places

@@ -239,7 +239,8 @@ impl<'w, 'a> Session<'w, 'a> {
         (origin, topic): (&Origin, &str),
         key: Option<&[u8]>,
     ) -> Result<(), Failure> {
-        let (place, offset) = (&origin.place, record.offset());
+        let place = &origin.place;
+        let offset = record.offset();
         let own_time = record.timestamp().to_millis();
         if let Some(cause) =
             (self.partitions.refusal(place, offset)).map(|refusal| refusal.cause.clone())

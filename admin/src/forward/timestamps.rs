@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use crate::wire::TopicPartition;
 
-/// What the refusals of timestamps have shown.
+/// The timestamp limits of the target, as estimated from its refusals.
 #[derive(Debug, Default)]
 pub(super) struct Timestamps {
     /// For each topic that has refused one, the distance from the present from which on timestamps are replaced.
@@ -45,7 +45,9 @@ mod tests {
 
     #[test]
     fn a_backlog_causes_few_refusals_and_recent_records_keep_their_timestamps() {
-        let (mut timestamps, now, mut refusals) = (Timestamps::default(), 100_000, 0);
+        let mut timestamps = Timestamps::default();
+        let now = 100_000;
+        let mut refusals = 0;
         for own in 0..=now {
             if timestamps.choose("t", Some(own), || now).is_some() && now - own > 1_000 {
                 let place = TopicPartition {

@@ -333,7 +333,8 @@ impl<'a> Worker<'a> {
     fn merge(&mut self, target: &mut Target<'_>, stored: &mut Stored) -> Result<(), Failure> {
         let later = max_by_key(&stored.ledger, &self.ledger, |ledger| ledger.version);
         self.adopt_ledger(later.clone());
-        let (known, cluster) = (self.status().progress(), target.cluster_id.as_deref());
+        let known = self.status().progress();
+        let cluster = target.cluster_id.as_deref();
         let is_exact = self.settings.guarantee == Guarantee::ExactlyOnce;
         let ledger = self.ledger.for_session(cluster, is_exact);
         let is_in_target = is_exact && !self.ledger.is_ahead_of(cluster);

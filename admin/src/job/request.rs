@@ -82,7 +82,7 @@ impl Attempts {
     }
 }
 
-/// What a redrive does with a dead letter.
+/// The decision of a redrive for one dead letter.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
     Sent,
@@ -166,7 +166,8 @@ mod tests {
 
     #[test]
     fn a_request_is_given_up_after_failures_in_a_row() {
-        let (mut attempts, request) = (Attempts::default(), pb::JobRequest::default());
+        let mut attempts = Attempts::default();
+        let request = pb::JobRequest::default();
         for failures in [FAILURES_MAX - 1, FAILURES_MAX] {
             attempts.note(&request, None);
             (0..failures).for_each(|_| attempts.note(&request, Some("no leader".into())));

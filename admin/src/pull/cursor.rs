@@ -236,7 +236,9 @@ impl Cursor {
     pub(super) fn ack(&mut self, last: Origin, own_end: Option<i64>) {
         self.mark.pass(last);
         self.note_own_end(own_end);
-        (self.refusal, self.is_at_limit, self.distance) = (None, false, 0);
+        self.refusal = None;
+        self.is_at_limit = false;
+        self.distance = 0;
     }
 
     /// Notes where our log ends with an acked record, so that the next save makes it durable.

@@ -300,7 +300,9 @@ mod tests {
     #[test]
     fn times_count_from_the_append() {
         let at = |ms: i64| (APPENDED + ms).to_string();
-        let (after, spread, soon) = ((DELIVER_AFTER, "1s"), (DELIVER_SPREAD, "5000"), at(3_000));
+        let after = (DELIVER_AFTER, "1s");
+        let spread = (DELIVER_SPREAD, "5000");
+        let soon = at(3_000);
         let early = at(999);
         for (headers, expected) in [
             (vec![after], vec![at(1_000)]),

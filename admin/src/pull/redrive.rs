@@ -50,7 +50,8 @@ pub(super) async fn attempt(
     worker: &mut Worker<'_>,
 ) -> anyhow::Result<()> {
     if let Some(outcome) = worker.attempts.exhausted(request) {
-        (session.state.redrive, session.state.outcome) = (None, Some(outcome));
+        session.state.redrive = None;
+        session.state.outcome = Some(outcome);
         return session.save(true).await;
     }
     let done = next_round(session, rules, request, &worker.control.stop).await;
@@ -87,9 +88,11 @@ async fn next_round(
     } else {
         end
     };
-    (session.state.redriven_below, session.state.redriven_since) = (Some(next), None);
+    session.state.redriven_below = Some(next);
+    session.state.redriven_since = None;
     if next >= end {
-        (session.state.redrive, session.state.outcome) = (None, Some(redrive.outcome()));
+        session.state.redrive = None;
+        session.state.outcome = Some(redrive.outcome());
     } else {
         session.state.redrive = Some(redrive);
     }
@@ -105,10 +108,8 @@ async fn send_some(
     redrive: &mut Redrive,
     stop: &Stop,
 ) -> anyhow::Result<i64> {
-    let (bootstrap, topic) = (
-        &session.settings.bootstrap,
-        session.sink.dead_letters.clone(),
-    );
+    let bootstrap = &session.settings.bootstrap;
+    let topic = session.sink.dead_letters.clone();
     let mut config = kafka::reader_config(bootstrap);
     let reader = Reader::new(
         config
@@ -116,7 +117,9 @@ async fn send_some(
             .set("fetch.wait.max.ms", "10"),
         bootstrap,
     )?;
-    let (mut stored, mut bytes, mut next) = (Vec::new(), 0, end);
+    let mut stored = Vec::new();
+    let mut bytes = 0;
+    let mut next = end;
     let scanned = scan(&reader, (&topic, 0, start..end), stop, |message| {
         if stored.len() >= LETTERS_MAX || bytes >= BYTES_MAX {
             next = message.offset();
@@ -189,7 +192,8 @@ fn last_offsets<'l>(
             *offset = letter.origin.offset.min(*offset);
         }
     }
-    let (inbox, mut found) = (&session.inbox, BTreeMap::new());
+    let inbox = &session.inbox;
+    let mut found = BTreeMap::new();
     for (partition, bounds) in inbox.bounds(&wanted.keys().copied().collect::<Vec<_>>())? {
         let mut of_keys = wanted.remove(&partition).unwrap_or_default();
         let first = of_keys
@@ -227,7 +231,8 @@ async fn objection(
     if letter.lacks_record() {
         return open("it has only the position of its record, which was too large or unreadable");
     }
-    let (own, offset) = (keys.of(&letter.record), letter.origin.offset);
+    let own = keys.of(&letter.record);
+    let offset = letter.origin.offset;
     if own.is_empty() {
         return Ok(None);
     }

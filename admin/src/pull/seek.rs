@@ -34,11 +34,12 @@ pub(super) fn run(
 ) -> anyhow::Result<()> {
     let now = now_ms();
     let time = seek_time(request, now);
-    let (starts, bounds) = (
-        inbox.starts(described, time)?,
-        inbox.bounds(&described.led)?,
-    );
-    let (mut skipped, mut to_pull, mut removed, mut goes_back) = (0, 0, 0, false);
+    let starts = inbox.starts(described, time)?;
+    let bounds = inbox.bounds(&described.led)?;
+    let mut skipped = 0;
+    let mut to_pull = 0;
+    let mut removed = 0;
+    let mut goes_back = false;
     for ((partition, (next, epoch)), bounds) in
         (state.partitions.iter_mut().zip(starts)).zip(bounds.values())
     {

@@ -1,8 +1,9 @@
 //! Prepares the topics of a job in this cluster, and produces to them.
 
+mod dead_letters;
+
 use std::{
     collections::{BTreeMap, HashMap},
-    ops::Range,
     time::Duration,
 };
 
@@ -22,13 +23,10 @@ use proto::admin::v1::{
 };
 use tokio::time::timeout;
 
-use super::dead_letter::Letter;
 use crate::{
-    batch::{Batch, Record},
     grpc::{self, Channel},
     producer::PRODUCE_MAX,
     record_headers::PULLED_FROM,
-    time::now_ms,
     wire::{self, Cluster, Code, EpochEnd, TopicPartition},
 };
 
@@ -354,42 +352,6 @@ impl Sink {
         self.produce(self.name.clone(), batches).await
     }
 
-    /// Sends a dead letter, or only its place if it is too large. See [`Letter::to_record`] for the arguments.
-    pub(super) async fn send_dead_letter(
-        &mut self,
-        mut letter: Letter<'_>,
-        (inbox, why): (&str, &str),
-        again: Option<i64>,
-    ) -> anyhow::Result<Outcome> {
-        let batch = |letter: &Letter<'_>| Batch::of(&letter.to_record(inbox, why, again, now_ms()));
-        let outcome = self.produce_dead_letter(batch(&letter)).await?;
-        if !matches!(outcome, Outcome::Refused(..)) {
-            return Ok(outcome);
-        }
-        letter.record = Record::default();
-        self.produce_dead_letter(batch(&letter)).await
-    }
-
-    /// Returns the offsets of the dead-letter topic; `None` while it has no leader.
-    pub(super) async fn dead_letter_bounds(&mut self) -> anyhow::Result<Option<Range<i64>>> {
-        let place = TopicPartition {
-            topic: self.dead_letters.clone(),
-            partition: 0,
-        };
-        if !self.leaders.contains_key(&place) {
-            return Ok(Some(0..0));
-        }
-        self.ask(async |cluster| {
-            let mut offset = async |time| {
-                let found = cluster.list_offsets(&[(place.clone(), time)]).await?;
-                anyhow::Ok(found.into_values().flatten().next())
-            };
-            let (first, end) = (offset(wire::EARLIEST).await?, offset(wire::LATEST).await?);
-            Ok(first.zip(end).map(|(first, end)| first..end))
-        })
-        .await
-    }
-
     /// Returns whether a partition holds a record with this schedule key that has not come from an inbox.
     pub(super) async fn holds_direct_record(
         &self,
@@ -420,29 +382,6 @@ impl Sink {
             .iter()
             .filter_map(|schedule| schedule.message.as_ref());
         Ok(held.any(|held| held.headers.iter().all(|header| header.key != PULLED_FROM)))
-    }
-
-    /// The first dead letter creates their topic.
-    async fn produce_dead_letter(&mut self, batch: Bytes) -> anyhow::Result<Outcome> {
-        let topic = self.dead_letters.clone();
-        if !self.leaders.keys().any(|of| of.topic == topic) {
-            let settings = [
-                ("retention.ms", "-1"),
-                ("cleanup.policy", "delete"),
-                (BYTES_MAX, &UNCOMPRESSED_BYTES_MAX.to_string()),
-            ]
-            .map(|(name, value)| (name.into(), value.into()));
-            if let Err(error) = self.create(&topic, 1, settings.into()).await {
-                return Ok(Outcome::Blocked(format!("{error:#}")));
-            }
-            self.find_leaders().await?;
-        }
-        Ok(self
-            .produce(topic, vec![(0, batch)])
-            .await?
-            .pop()
-            .context("the response of the node is empty")?
-            .1)
     }
 
     async fn produce(

@@ -66,7 +66,7 @@ struct PartitionRow {
     problem: Option<String>,
 }
 
-/// What the status of pull jobs shows besides them.
+/// The forward jobs and topic problems that the status of pull jobs also shows.
 #[derive(Clone, Copy)]
 pub(super) struct Related<'a> {
     /// All forward jobs. Some are ways back.
@@ -201,19 +201,29 @@ fn warnings(job: &pb::ForwardJob, of_topics: &[pb::HealthProblem]) -> Vec<String
         .collect()
 }
 
-/// Returns the numbers of all dead letters and of the open ones. A worker of release 0.3.0 counts only those of a pull job.
-fn dead_letter_counts(job: &pb::ForwardJob) -> Option<(u64, u64)> {
-    let of_summary =
-        (job.summary.as_ref()).map(|summary| (summary.dead_letters, summary.open_dead_letters));
-    of_summary.or(job
-        .pull
-        .as_ref()
-        .map(|pull| (pull.dead_letters, pull.dead_letters)))
+struct DeadLetterCounts {
+    all: u64,
+    open: u64,
+}
+
+/// Returns the numbers of dead letters. A worker of release 0.3.0 counts only those of a pull job.
+fn dead_letter_counts(job: &pb::ForwardJob) -> Option<DeadLetterCounts> {
+    if let Some(summary) = &job.summary {
+        return Some(DeadLetterCounts {
+            all: summary.dead_letters,
+            open: summary.open_dead_letters,
+        });
+    }
+    let all = job.pull.as_ref()?.dead_letters;
+    Some(DeadLetterCounts { all, open: all })
 }
 
 fn dead_letters(job: &pb::ForwardJob) -> Option<String> {
-    let (id, options) = (&job.job_id, job.options.as_ref()?);
-    let (_, open) = dead_letter_counts(job).filter(|(_, open)| *open > 0)?;
+    let id = &job.job_id;
+    let options = job.options.as_ref()?;
+    let open = dead_letter_counts(job)
+        .filter(|counts| counts.open > 0)?
+        .open;
     let (place, command) = match options.pull {
         Some(_) => (
             format!(
@@ -365,8 +375,8 @@ pub(super) fn describe(job: &pb::ForwardJob) -> Described {
         behind: job.behind,
         lag_ms: job.lag.as_ref().map(duration_ms),
         retained_bytes: job.retained_bytes,
-        dead_letters: dead_letter_counts(job).map(|(all, _)| all),
-        open_dead_letters: dead_letter_counts(job).map(|(_, open)| open),
+        dead_letters: dead_letter_counts(job).map(|counts| counts.all),
+        open_dead_letters: dead_letter_counts(job).map(|counts| counts.open),
         open_request: open_request(job),
         last_outcome: (job.summary.as_ref())
             .and_then(|summary| Some(summary.outcome.clone()?.message)),

@@ -42,7 +42,7 @@ pub struct SeekArgs {
 pub struct RedriveArgs {
     /// The job's name [default: the only job]
     job: Option<String>,
-    /// Give the dead letters up instead: they stay in their topic, but no longer count as open
+    /// Give the dead letters up instead: they stay in their topic, and do not count as open
     #[arg(long)]
     discard: bool,
 }
@@ -61,11 +61,10 @@ pub(super) fn position(text: &str) -> anyhow::Result<i64> {
         "latest" => LATEST,
         "earliest" => EARLIEST,
         _ => {
-            let (when, now) = (
-                text.parse::<When>()
-                    .map_err(|why| anyhow::anyhow!("{why}; or write latest or earliest"))?,
-                now_ms(),
-            );
+            let when = text
+                .parse::<When>()
+                .map_err(|why| anyhow::anyhow!("{why}; or write latest or earliest"))?;
+            let now = now_ms();
             anyhow::ensure!(
                 when.ms_from(now) <= now,
                 "the time is in the future; for one in the past, write for example -10m"
@@ -87,14 +86,7 @@ pub(super) async fn seek(
         .seek_forward_job(pb::SeekForwardJobRequest { job_id, time })
         .await;
     let pb::SeekForwardJobResponse { job, request_id } = answer.map_err(to_error)?.into_inner();
-    wait(
-        client,
-        format,
-        direction,
-        job.unwrap_or_default(),
-        request_id,
-    )
-    .await
+    wait(client, format, direction, job, request_id).await
 }
 
 pub(super) async fn redrive(
@@ -108,14 +100,7 @@ pub(super) async fn redrive(
         .redrive_forward_job(pb::RedriveForwardJobRequest { job_id, discard })
         .await;
     let pb::RedriveForwardJobResponse { job, request_id } = answer.map_err(to_error)?.into_inner();
-    wait(
-        client,
-        format,
-        direction,
-        job.unwrap_or_default(),
-        request_id,
-    )
-    .await
+    wait(client, format, direction, job, request_id).await
 }
 
 fn to_error(status: Status) -> anyhow::Error {
@@ -130,11 +115,15 @@ async fn wait(
     mut client: Client,
     format: Format,
     direction: Direction,
-    mut job: pb::ForwardJob,
+    job: Option<pb::ForwardJob>,
     request_id: i64,
 ) -> anyhow::Result<ExitCode> {
-    let (id, command) = (job.job_id.clone(), direction.command());
-    let (began, mut well_at, mut has_noted) = (Instant::now(), Instant::now(), false);
+    let mut job = job.unwrap_or_default();
+    let id = job.job_id.clone();
+    let command = direction.command();
+    let began = Instant::now();
+    let mut well_at = Instant::now();
+    let mut has_noted = false;
     let mut problem = None;
     loop {
         let summary = job.summary.clone().unwrap_or_default();

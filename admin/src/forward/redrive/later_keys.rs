@@ -62,7 +62,8 @@ impl<'r> LaterKeys<'r> {
         offsets: Range<i64>,
         mut visit: impl FnMut(BorrowedMessage<'r>, Uuid),
     ) -> Result<(), Failure> {
-        let (topic, partition) = (place.topic.as_str(), place.partition);
+        let topic = place.topic.as_str();
+        let partition = place.partition;
         let Some(info) = self
             .topics
             .get(topic)
@@ -193,7 +194,8 @@ impl<'r> LaterKeys<'r> {
         for found in (self.reader.offsets_for_times(asked, kafka::TIMEOUT)?).elements() {
             found.error()?;
             if let Offset::Offset(offset) = found.offset() {
-                let (topic, partition) = (found.topic().to_owned(), found.partition());
+                let topic = found.topic().to_owned();
+                let partition = found.partition();
                 offsets.insert(TopicPartition { topic, partition }, offset);
             }
         }
@@ -201,7 +203,7 @@ impl<'r> LaterKeys<'r> {
     }
 }
 
-/// What the log has of some dead letters, which are named by their indexes.
+/// The result of a scan of the log for some dead letters, which are named by their indexes.
 #[derive(Default)]
 struct Seen<'k> {
     by_offset: HashMap<i64, Vec<(usize, &'k Source)>>,

@@ -135,7 +135,8 @@ impl<'a> Letters<'a> {
         ledger: &Ledger,
         topics: &BTreeMap<String, TopicInfo>,
     ) -> Result<Option<Vec<Letter<'_>>>, Unreadable> {
-        let (mut letters, mut bytes) = (Vec::new(), 0);
+        let mut letters = Vec::new();
+        let mut bytes = 0;
         for (partition, end) in &redrive.ends {
             let bounds = self
                 .reader

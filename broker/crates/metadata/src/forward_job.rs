@@ -35,7 +35,7 @@ pub struct ForwardJob {
 pub struct JobRequest {
     /// The time of the request, or a later one if an earlier request has a higher id.
     pub id: i64,
-    /// What the worker is to do.
+    /// The requested action.
     pub action: JobAction,
 }
 
@@ -51,7 +51,7 @@ pub enum JobAction {
     Discard,
 }
 
-/// What the workers of a job have done, apart from their progress.
+/// The counts of dead letters of a job, and the outcome of its last request.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JobSummary {
     /// The number of records that have become dead letters.
@@ -71,7 +71,7 @@ pub struct RequestOutcome {
     pub request_id: i64,
     /// Whether the request, or a part of it, could not be done.
     pub has_failed: bool,
-    /// What has happened.
+    /// The result, or the cause of the failure.
     pub message: String,
 }
 

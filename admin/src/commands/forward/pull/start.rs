@@ -88,10 +88,8 @@ impl StartArgs {
             Some("drop") => pb::OverdueAction::Drop,
             Some(_) => pb::OverdueAction::Deliver,
         };
-        let (topic, prefix) = (
-            self.into.unwrap_or_else(|| self.inbox.clone()),
-            self.prefix.unwrap_or_default(),
-        );
+        let topic = self.into.unwrap_or_else(|| self.inbox.clone());
+        let prefix = self.prefix.unwrap_or_default();
         let forwarded = (!prefix.is_empty()).then(|| topic.clone());
         forward::check_names(
             forwarded.as_slice(),

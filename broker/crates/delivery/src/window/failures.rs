@@ -30,6 +30,14 @@ impl Window {
         }
     }
 
+    /// Ends the tries whose locks are over.
+    pub(crate) fn expire(&mut self, rules: &Rules) {
+        for (offsets, record) in self.runs.expired(rules.now) {
+            self.count_expired(offsets.clone(), record);
+            self.fail_unanswered(offsets, record, rules);
+        }
+    }
+
     /// Ends a try without an answer. The record may have crashed its worker.
     pub(super) fn fail_unanswered(&mut self, offsets: Range<i64>, record: Record, rules: &Rules) {
         let next = Record {

@@ -410,14 +410,6 @@ impl Window {
         Ok(self.version)
     }
 
-    /// Ends the tries whose locks are over.
-    pub(crate) fn expire(&mut self, rules: &Rules) {
-        for (offsets, record) in self.runs.expired(rules.now) {
-            self.count_expired(offsets.clone(), record);
-            self.fail_unanswered(offsets, record, rules);
-        }
-    }
-
     /// Takes all locks from a holder. Its tries count only if it `has_failed`.
     pub(crate) fn release_all(&mut self, holder: Holder, has_failed: bool, rules: &Rules) {
         self.release(ALL, holder, has_failed, rules);

@@ -11,6 +11,7 @@ from contextlib import suppress
 from harness.clients import producer
 from harness.grpc_client import API, OK, Call, Channel, encode, frame
 from harness.waiting import wait_until
+from limits.flood_connections import is_open
 from limits.flood_trial import CLIENTS, KIB, MEMORY, MIB, TIMEOUT_S, Row, Trial, login
 
 LIST_HELD, STREAM_REPLAY = API + "ScheduleService/ListScheduledMessages", API + "ReplayService/StreamReplay"
@@ -40,6 +41,14 @@ def check_growth(trial: Trial, before: int) -> None:
     assert trial.peak() - before <= MEMORY // 4, f"the node has grown by {(trial.peak() - before) // MIB} MiB"
 
 
+def hang_up(connections: list[socket.socket]) -> None:
+    """Ends connections, and waits until the node has closed them. Until then they fill the port, which refuses the next connection of their address."""
+    for connection in connections:
+        with suppress(OSError):
+            connection.shutdown(socket.SHUT_WR)
+    wait_until("the node closes the connections", lambda: not any(map(is_open, connections)), TIMEOUT_S)
+
+
 def stalled_kafka_requests(trial: Trial) -> None:
     """Sends all but the last byte of the largest frames, as far as the node reads them."""
     zeros = memoryview(bytes(MIB))
@@ -62,6 +71,8 @@ def stalled_kafka_requests(trial: Trial) -> None:
                         assert not user, "the node has closed a connection that should wait"
                         unsent[connection] = 0
             check_growth(trial, before)
+            if not user:
+                hang_up(list(unsent))
     with trial.row("10 s of pause in a large Kafka request", "app") as row:
         connection = row.kafka().socket
         row.start_clock()

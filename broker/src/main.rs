@@ -65,7 +65,9 @@ fn main() -> ExitCode {
         }
         Some(Command::Restore(args)) => {
             output::outlast_reader();
-            return with_config(&cli.settings, |config| backup::restore(&config.get(), args));
+            return with_config(&cli.settings, |config| {
+                backup::restore(&config.get(), &args)
+            });
         }
         Some(Command::Wal { command, output }) => wal::run(&command, output),
         Some(Command::Completions { shell }) => {

@@ -3,10 +3,12 @@
 use std::{sync::Arc, time::Duration};
 
 use data_plane::Broker;
+use metadata::{BackupCommand, Command};
+use peers::level::Level;
 use storage::log::NeededRecords;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
-use tracing::error;
+use tracing::{error, info, warn};
 
 use crate::{process::allocator, test_clock::recently_appended};
 
@@ -37,25 +39,57 @@ pub(crate) async fn apply(broker: &Arc<Broker>) {
     if broker.config.get().backup.restore_pending {
         return;
     }
+    end_pause(broker).await;
     let shares = &broker.shares.context;
     let Some(by_shares) = shares.stopped.run_until_cancelled(shares.needed()).await else {
         return;
     };
     let retain = move |broker: &Broker| {
         let by_jobs = broker.forward_jobs.needed();
+        let (image, now) = (broker.metadata.image(), broker.now());
+        let paused_ms = |ms| image.backup.paused_ms(ms, now.0);
         let longer = |needed: NeededRecords| NeededRecords {
             retention_ms: (needed.retention_ms)
-                .map(|ms| ms.saturating_add(broker.clock.moved_ms())),
+                .map(|ms| ms.saturating_add(broker.clock.moved_ms()))
+                .map(|ms| ms.saturating_add(paused_ms(ms))),
             ..needed
         };
         broker
             .registry
             .retain(&broker.shares.context.stopped, &|partition| {
-                let recent = recently_appended(broker, partition);
-                [by_jobs(partition), by_shares(partition), recent].map(|needed| needed.map(longer))
+                let (recent, rules) = (
+                    recently_appended(broker, partition),
+                    partition.config().retention,
+                );
+                let is_restored = rules.retention_ms.is_some_and(|ms| paused_ms(ms) > 0);
+                let restored = is_restored.then_some(NeededRecords {
+                    retention_ms: rules.retention_ms,
+                    retention_bytes: rules.retention_bytes,
+                    ..NeededRecords::ALL
+                });
+                [by_jobs(partition), by_shares(partition), recent, restored]
+                    .map(|needed| needed.map(longer))
             });
     };
     on_disk(broker, retain).await;
+}
+
+/// Lets the time count for retention again, after the deliveries of a restored cluster were resumed.
+async fn end_pause(broker: &Broker) {
+    let image = broker.metadata.image();
+    if image.backup.is_paused()
+        && image.has_level(Level::BACKUP_STATE)
+        && broker.metadata.is_leader()
+        && let Some(now) = broker.clock.expiry_time()
+    {
+        let command = Command::Backup(BackupCommand::EndPause { time_ms: now.0 });
+        match broker.metadata.propose(command).await {
+            Ok(_) => info!("the time since the point of the restore does not count for retention"),
+            Err(error) => {
+                warn!(%error, "the pause of retention after the restore continues until the next check");
+            }
+        }
+    }
 }
 
 async fn on_disk(broker: &Arc<Broker>, work: impl FnOnce(&Broker) + Send + 'static) {

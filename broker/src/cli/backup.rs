@@ -1,21 +1,26 @@
 //! `chronosdb backup list` and `chronosdb restore`.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use anyhow::Context;
-use backup::{Bucket, Catalog, Choice, Plan};
+use backup::{Bucket, Catalog, Choice, Damage, Plan, Purpose, Restored};
 use clap::{Args, Subcommand};
 use output::{
     Format, size,
     time::{self, When},
 };
+use parking_lot::Mutex;
 use serde::Serialize;
 use settings::Config;
-use storage::units::TimestampMs;
+use storage::units::{TimestampMs, TopicId};
 use tokio::{runtime::Runtime, time::Instant};
 
 /// The interval at which a restore reports its progress.
 const PROGRESS_EVERY: Duration = Duration::from_secs(5);
+/// The interval at which it reports that it waits for the bucket.
+const OUTAGE_EVERY: Duration = Duration::from_secs(15);
+/// The consequences of a partition that is older than the others.
+const RETURNING: &str = "Records that were cancelled or delivered since can return there, so check them with chronosctl schedule list before you resume deliveries. In __consumer_offsets and __share_group_state, groups go back or lose their places.";
 
 /// A command about backups.
 #[derive(Debug, Subcommand)]
@@ -32,6 +37,7 @@ pub enum BackupCommand {
 
 /// The options of `restore`.
 #[derive(Debug, Args)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a flag")]
 pub struct RestoreArgs {
     /// The bucket or the folder [default: backup.url]
     url: Option<String>,
@@ -41,18 +47,33 @@ pub struct RestoreArgs {
     /// Take a point of this generation, or of this cluster id, as `backup list` names it
     #[arg(long, value_name = "NAME", allow_hyphen_values = true)]
     from: Option<String>,
-    /// Restore only this topic, as a drill
+    /// Restore only this topic and the groups, as a drill, from the last point that has the topic
     #[arg(long)]
     topic: Option<String>,
+    /// Pass over the points in which the topic has this id, because it was created again
+    #[arg(long, value_name = "UUID", requires = "topic")]
+    except_id: Option<TopicId>,
     /// Build a node that can run beside the original: it has another cluster id, and never changes the backup
     #[arg(long)]
     drill: bool,
-    /// Also take a point that lacks records, or has parts of transactions
+    /// Restore all that is intact: take a partial point, and end a partition where its backup is damaged. Transactions can be torn
     #[arg(long)]
     allow_partial: bool,
     /// Read and verify all data of the point, and write nothing
     #[arg(long)]
     dry_run: bool,
+    /// First write and delete an object, to prove that a real restore and its backups could write to the bucket
+    #[arg(long)]
+    check_write: bool,
+    /// The number of this restore, for a read-only bucket: higher than that of each earlier restore of the cluster [default: the next one in the bucket]
+    #[arg(long, value_name = "NUMBER", conflicts_with_all = ["drill", "topic", "dry_run"])]
+    restore_number: Option<i32>,
+    /// How long to wait for a bucket that is unreachable, overloaded or failing
+    #[arg(long, value_name = "DURATION", default_value = "15m", value_parser = time::span)]
+    wait: Duration,
+    /// Print no instructions, because chronosctl starts the node
+    #[arg(long, hide = true)]
+    no_instructions: bool,
 }
 
 #[derive(Serialize)]
@@ -61,6 +82,8 @@ struct Row<Time> {
     first_point: Option<Time>,
     last_point: Option<Time>,
     complete_points: usize,
+    /// The last point, if it is partial.
+    partial_until: Option<Time>,
     bytes: u64,
     problem: Option<String>,
 }
@@ -91,6 +114,7 @@ fn rows<Time>(catalog: &Catalog, shown: fn(i64) -> Time) -> Vec<Row<Time>> {
             .next_back()
             .map(|at| shown(at.0)),
         complete_points: generation.complete_points().count(),
+        partial_until: generation.last_partial_point().map(|at| shown(at.0)),
         bytes: generation.bytes,
         problem: generation.problem().cloned(),
     });
@@ -112,51 +136,108 @@ pub fn list(
 }
 
 /// Restores or verifies a point.
-pub fn restore(config: &Config, args: RestoreArgs) -> anyhow::Result<()> {
+pub fn restore(config: &Config, args: &RestoreArgs) -> anyhow::Result<()> {
     crate::process::raise_file_limit();
-    let runtime = Runtime::new()?;
-    let is_drill = args.drill || args.topic.is_some();
+    let (runtime, progress) = (Runtime::new()?, Arc::new(Progress::default()));
+    let plan = runtime.block_on(Box::pin(find_point(config, args, &progress)))?;
+    if args.check_write {
+        runtime.block_on(plan.check_writes())?;
+        output::text("the bucket accepts writes");
+    }
+    let on_read = progress.begin(plan.bytes());
+    if args.dry_run {
+        let damage = runtime.block_on(plan.verify(on_read))?;
+        warn_of(&damage);
+        output::text(if damage.ended.is_empty() {
+            "all its data is valid; nothing was written"
+        } else {
+            "its other data is valid; nothing was written"
+        });
+        return Ok(());
+    }
+    let purpose = if args.drill || args.topic.is_some() {
+        Purpose::Drill
+    } else {
+        Purpose::Production {
+            number: args.restore_number,
+        }
+    };
+    let now = TimestampMs(time::now_ms());
+    let restored = runtime.block_on(Box::pin(plan.restore(config, purpose, now, on_read)))?;
+    warn_of(&restored.damage);
+    if !args.no_instructions {
+        print_instructions(config, purpose, restored);
+    }
+    Ok(())
+}
+
+/// Chooses the point, and prints what it has and lacks.
+async fn find_point(
+    config: &Config,
+    args: &RestoreArgs,
+    progress: &Arc<Progress>,
+) -> anyhow::Result<Plan> {
     let choice = Choice {
         at: args.at.map(|at| TimestampMs(at.ms())),
-        from: args.from,
+        from: args.from.clone(),
         allows_partial: args.allow_partial,
+        topic: args.topic.clone(),
+        except_id: args.except_id,
     };
-    let plan = runtime.block_on(async {
-        Plan::new(
-            open(config, args.url).await?,
-            &choice,
-            args.topic.as_deref(),
-        )
-        .await
-    })?;
-    let (generation, total) = (plan.generation(), plan.bytes());
+    if let Some(at) = choice.at.filter(|at| at.0 > time::now_ms()) {
+        output::warn(&format!(
+            "--at {} is in the future, so the newest point is taken",
+            rfc3339(at.0)
+        ));
+    }
+    let (progress, wait) = (Arc::clone(progress), args.wait);
+    let on_outage = move |waited, why: &str| progress.on_outage(wait.saturating_sub(waited), why);
+    let bucket = open(config, args.url.clone()).await?;
+    let plan = Plan::new(bucket.waiting(wait, Box::new(on_outage)), choice).await?;
     output::text(&format!(
         "the point of {} in generation {} has {}",
         rfc3339(plan.time().0),
-        generation.name,
-        size::bytes(total)
+        plan.generation().name,
+        size::bytes(plan.bytes())
     ));
-    if let Some(why) = generation.problem() {
+    if let Some(why) = plan.generation().problem() {
         output::warn(&format!("this point is partial: {why}"));
+        output::warn(&format!(
+            "such partitions are as they were at their last upload. {RETURNING}"
+        ));
     }
-    if args.dry_run {
-        runtime.block_on(plan.verify(progress(total)))?;
-        output::text("all its data is valid; nothing was written");
-        return Ok(());
+    for warning in &plan.warnings {
+        output::warn(warning);
     }
-    let now = TimestampMs(time::now_ms());
-    let differing = runtime.block_on(Box::pin(plan.restore(
-        config,
-        is_drill,
-        now,
-        progress(total),
-    )))?;
-    for (name, value) in differing {
+    Ok(plan)
+}
+
+fn warn_of(damage: &Damage) {
+    for line in damage.lines() {
+        output::warn(&line);
+    }
+    if !damage.ended.is_empty() {
+        output::warn(&format!(
+            "these partitions lack their later records. {RETURNING}"
+        ));
+    } else if !damage.packs.is_empty() {
+        output::warn("this point needs none of the damaged data");
+    }
+}
+
+fn print_instructions(config: &Config, purpose: Purpose, restored: Restored) {
+    for (name, value) in restored.differing {
         output::warn(&format!(
             "the original had the setting {name}={value}; give it to the node before you start it"
         ));
     }
-    let next = if is_drill {
+    if let Some(number) = restored.unclaimed {
+        output::warn(&format!(
+            "the bucket is read-only, and does not know of this restore: give the next one --restore-number {}, and give the node a backup.url to which it can write",
+            number + 1
+        ));
+    }
+    let next = if purpose == Purpose::Drill {
         "Start it without cluster.seeds, where no client of the original can reach it."
     } else {
         "Next:\n\
@@ -170,21 +251,55 @@ pub fn restore(config: &Config, args: RestoreArgs) -> anyhow::Result<()> {
         config.node_id,
         config.data_dir.display()
     ));
-    Ok(())
 }
 
-/// Returns a function that takes the bytes that are done, and prints the time left.
-fn progress(total: u64) -> impl FnMut(u64) {
-    let (began, mut printed) = (Instant::now(), Instant::now());
-    move |done| {
-        if printed.elapsed() >= PROGRESS_EVERY {
-            printed = Instant::now();
-            let left = began.elapsed().as_secs().saturating_mul(total - done) / done.max(1);
-            let left = time::spoken(left.cast_signed().saturating_mul(1_000));
+/// Prints the progress of a restore, and its waits for the bucket.
+#[derive(Debug, Default)]
+struct Progress(Mutex<ProgressState>);
+
+#[derive(Debug, Default)]
+struct ProgressState {
+    /// The bytes that are read, as a text; `None` while the points are read.
+    done: Option<String>,
+    /// When the last outage was printed.
+    outage_at: Option<Instant>,
+}
+
+fn spoken(span: Duration) -> String {
+    time::spoken(span.as_secs().cast_signed().saturating_mul(1_000))
+}
+
+impl Progress {
+    /// Returns a function that takes the bytes that are done, and prints the time left.
+    fn begin(&self, total: u64) -> impl FnMut(u64) {
+        let share = move |done| format!("{} of {}", size::bytes(done), size::bytes(total));
+        self.0.lock().done = Some(share(0));
+        let (began, mut printed) = (Instant::now(), Instant::now());
+        move |done| {
+            self.0.lock().done = Some(share(done));
+            if printed.elapsed() >= PROGRESS_EVERY {
+                printed = Instant::now();
+                let left = began.elapsed().as_secs().saturating_mul(total - done) / done.max(1);
+                output::warn(&format!(
+                    "{}, {} left",
+                    share(done),
+                    spoken(Duration::from_secs(left))
+                ));
+            }
+        }
+    }
+
+    fn on_outage(&self, left: Duration, why: &str) {
+        let mut state = self.0.lock();
+        if state
+            .outage_at
+            .is_none_or(|at| at.elapsed() >= OUTAGE_EVERY)
+        {
+            state.outage_at = Some(Instant::now());
+            let done = state.done.as_deref().unwrap_or("reading the points");
             output::warn(&format!(
-                "{} of {}, {left} left",
-                size::bytes(done),
-                size::bytes(total)
+                "{done}; the bucket is unavailable, waiting up to {} (--wait): {why}",
+                spoken(left)
             ));
         }
     }

@@ -61,6 +61,10 @@ async fn due_times(broker: &Broker, names: HashSet<String>) -> DueTimes {
     DueTimes {
         asked,
         topics: topics.collect(),
+        paused_ms: (image.backup).paused_ms(
+            broker.config.get().groups.offsets_retention_ms,
+            broker.now().0,
+        ),
     }
 }
 

@@ -6,6 +6,7 @@ use super::state::transactions::Guard;
 use crate::{
     batch::{BatchHeader, BatchView},
     control::Marker,
+    frame::Holds,
     units::Offset,
 };
 
@@ -36,6 +37,16 @@ pub struct Unit {
 }
 
 impl Unit {
+    /// Returns a unit that takes so many offsets, or as many as a unit can, and has no record. Unlike the frames for offsets that compaction has
+    /// removed, it has a timestamp.
+    pub fn gap(offsets: i64, now_ms: i64) -> Self {
+        let offsets = BatchHeader::plain(i32::try_from(offsets).unwrap_or(i32::MAX), now_ms);
+        let (header, body) = Holds::default().encode(&offsets, &[], None);
+        Self {
+            frames: vec![Frame { header, body }],
+        }
+    }
+
     /// Returns the size in bytes.
     pub fn len_bytes(&self) -> usize {
         self.frames.iter().map(|f| f.header.total_len()).sum()

@@ -7,7 +7,7 @@ use futures::future::BoxFuture;
 use metadata::Metadata;
 use parking_lot::Mutex;
 use partition::Registry;
-use peers::{Payload, json};
+use peers::{Payload, Restore, json};
 use settings::{BackupUrl, LiveConfig};
 use storage::units::TimestampMs;
 use tokio::{
@@ -84,8 +84,25 @@ impl Backups {
         self.node.metadata.is_leader() && self.url().is_ok()
     }
 
-    /// Returns the state of the backup, if this node is a controller that makes one.
+    /// Returns whether this node is the controller of a drill that delivers records, and whose operator expects backups.
+    fn is_resumed_drill(&self) -> bool {
+        let backup = &self.node.config.get().backup;
+        self.node.metadata.image().restore == Some(Restore::Drill)
+            && self.node.metadata.is_leader()
+            && backup.url.is_some()
+            && !backup.restore_pending
+    }
+
+    /// Returns the state of the backup, if this node is a controller that should make one.
     pub fn status(&self) -> Option<Status> {
+        if self.is_resumed_drill() {
+            let why = "a drill makes no backups; for production, restore without --drill, else remove backup.url";
+            return Some(Status {
+                is_late: true,
+                problem: Some(why.into()),
+                ..Status::default()
+            });
+        }
         let now = self.node.registry.now();
         let (status, since) = self
             .status
@@ -169,6 +186,12 @@ impl Backups {
         while self.runs_rounds() {
             let (requests, now) = (mem::take(&mut *self.requests.lock()), Instant::now());
             if requests.is_empty() && now < due {
+                if controller
+                    .scrub_between_rounds(self.node.registry.now())
+                    .await
+                {
+                    due = now;
+                }
                 self.wait(due.min(now + CHECK_EVERY)).await;
                 continue;
             }
@@ -184,8 +207,8 @@ impl Backups {
             }
             waiting.retain(|request| !request.done.is_closed());
             let is_behind = controller.back_up(&self.node).await;
-            *self.status.lock() = Some((controller.status.clone(), since));
-            let problem = &controller.status.problem;
+            *self.status.lock() = Some((controller.status(), since));
+            let problem = &controller.failure;
             due = match problem {
                 _ if is_behind => now,
                 _ if self.node.config.get().backup.restore_pending => now + CHECK_EVERY,

@@ -2,17 +2,18 @@
 
 use std::collections::BTreeSet;
 
-use anyhow::{Context, bail, ensure};
+use anyhow::{bail, ensure};
 use futures::future::BoxFuture;
-use storage::units::TimestampMs;
+use storage::units::{TimestampMs, TopicId};
 
 use crate::{
     bucket::Bucket,
-    generation::{self, Generation},
+    format::GenerationName,
+    generation::{self, Generation, PointEntry},
 };
 
 /// The point that an operator asks for.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Choice {
     /// No later point is taken.
     pub at: Option<TimestampMs>,
@@ -20,6 +21,72 @@ pub struct Choice {
     pub from: Option<String>,
     /// Whether the point may be partial.
     pub allows_partial: bool,
+    /// The point must have a topic with this name.
+    pub topic: Option<String>,
+    /// That topic must not have this id.
+    pub except_id: Option<TopicId>,
+}
+
+impl Choice {
+    fn fits(&self, point: &PointEntry) -> bool {
+        let has = |topic| (point.topics.get(topic)).is_some_and(|id| Some(*id) != self.except_id);
+        self.at.is_none_or(|at| point.time <= at)
+            && (self.allows_partial || point.problem.is_none())
+            && self.topic.as_ref().is_none_or(has)
+    }
+}
+
+/// A point of a generation.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Chosen<'a> {
+    pub(crate) generation: &'a Generation,
+    pub(crate) number: usize,
+    pub(crate) point: &'a PointEntry,
+}
+
+const LIST: &str = "see chronosdb backup list";
+
+/// Returns the last point that fits in each generation.
+fn last_points<'a>(generations: &[&'a Generation], choice: &Choice) -> Vec<Chosen<'a>> {
+    let found = generations.iter().filter_map(|generation| {
+        let mut points = generation.points.iter().enumerate();
+        let (number, point) = points.rfind(|(_, point)| choice.fits(point))?;
+        Some(Chosen {
+            generation,
+            number,
+            point,
+        })
+    });
+    found.collect()
+}
+
+/// Returns the last point that fits, whether or not later ones are unreadable.
+fn best<'a>(generations: &[&'a Generation], choice: &Choice) -> Option<Chosen<'a>> {
+    last_points(generations, choice)
+        .into_iter()
+        .max_by_key(|chosen| {
+            // A full copy that is under way has less than the generation before it.
+            let mut so_far = chosen.generation.points.iter().take(chosen.number + 1);
+            (
+                so_far.any(|point| point.problem.is_none()),
+                &chosen.generation.name,
+            )
+        })
+}
+
+/// Returns a time as `--at` takes it.
+fn rfc3339(time: TimestampMs) -> String {
+    jiff::Timestamp::from_millisecond(time.0)
+        .map_or_else(|_| time.to_string(), |time| time.to_string())
+}
+
+/// Returns the options with which a restore takes a point.
+fn options_for(chosen: Chosen<'_>) -> String {
+    format!(
+        "--from {} --at {}",
+        chosen.generation.name,
+        rfc3339(chosen.point.time)
+    )
 }
 
 /// The generations in a bucket, by cluster and age.
@@ -33,7 +100,7 @@ impl Catalog {
             let mut generations = Vec::new();
             // A folder can have others that the node may not read, such as `lost+found`.
             let is_cluster_id = |name: &String| name.len() == metadata::random_uuid().len();
-            for cluster in bucket.list("").await?.into_iter().filter(is_cluster_id) {
+            for cluster in bucket.folders("").await?.into_iter().filter(is_cluster_id) {
                 for name in generation::names(bucket, &cluster).await? {
                     generations.push(Generation::read(bucket, name).await?);
                 }
@@ -52,14 +119,10 @@ impl Catalog {
         &self.0
     }
 
-    /// Returns a generation, and the number of a point in it. Never takes an older point in place of an unreadable one.
-    pub(crate) fn choose(&self, choice: &Choice) -> anyhow::Result<(&Generation, usize)> {
-        const LIST: &str = "see chronosdb backup list";
-        let at = choice.at.unwrap_or(TimestampMs(i64::MAX));
+    /// Returns the generations that a choice allows. They belong to one cluster.
+    fn named(&self, choice: &Choice) -> anyhow::Result<Vec<&Generation>> {
         let is_named = |g: &&Generation| {
-            choice
-                .from
-                .as_ref()
+            (choice.from.as_ref())
                 .is_none_or(|from| *from == g.name.cluster || *from == g.name.to_string())
         };
         let named: Vec<_> = self.0.iter().filter(is_named).collect();
@@ -73,54 +136,100 @@ impl Catalog {
             "there are backups of several clusters: {}; name one with --from, {LIST}",
             Vec::from_iter(clusters).join(", ")
         );
-        let found = named.iter().filter_map(|generation| {
-            let number = generation.points.iter().rposition(|point| {
-                point.time <= at && (choice.allows_partial || point.problem.is_none())
-            })?;
-            // A full copy that is under way has less than the generation before it.
-            let is_filled = generation
-                .complete_points()
-                .next()
-                .is_some_and(|first| first <= at);
-            Some((is_filled, *generation, number))
+        Ok(named)
+    }
+
+    /// Returns a point, and warnings about the later ones. Only a partial restore takes an older point in place of an unreadable one.
+    pub(crate) fn choose(&self, choice: &Choice) -> anyhow::Result<(Chosen<'_>, Vec<String>)> {
+        let named = self.named(choice)?;
+        let found = best(&named, choice);
+        let unreadable = named.iter().rev().find_map(|other| {
+            let may_be_later = choice.at.is_none_or(|at| other.last_time() < at)
+                && found.is_none_or(|found| other.name >= found.generation.name);
+            other.damage.as_ref().filter(|_| may_be_later)
         });
-        let best = found.max_by_key(|(is_filled, generation, _)| (*is_filled, &generation.name));
-        let best = best.map(|(_, generation, number)| (generation, number));
-        for other in &named {
-            if let Some(why) = &other.damage
-                && other.last_time() < at
-                && best.is_none_or(|(best, _)| other.name >= best.name)
-            {
-                bail!(
-                    "{why}; to restore an earlier point, add --at {}",
-                    other.last_time()
-                );
-            }
-            if let Some((best, _)) = best
-                && other.name.life != best.name.life
-                && other.name < best.name
-                && other.last_time() > best.name.began
-            {
-                bail!(
-                    "two clusters with the same id have run at once, and have written {} and {}; name one with --from",
-                    other.name,
-                    best.name
-                );
-            }
+        let partial = Choice {
+            allows_partial: true,
+            ..choice.clone()
+        };
+        let later = best(&named, &partial).and_then(|later| {
+            let why = later.point.problem.as_ref()?;
+            let is_later = found.is_none_or(|found| found.point.time < later.point.time);
+            is_later.then(|| {
+                format!(
+                    "--allow-partial takes the partial point of {}: {why}",
+                    rfc3339(later.point.time)
+                )
+            })
+        });
+        let Some(found) = found else {
+            let topic = (choice.topic.as_ref()).map(|topic| format!(" with the topic {topic:?}"));
+            let hints = unreadable
+                .into_iter()
+                .chain(&later)
+                .map(|hint| format!("; {hint}"))
+                .collect::<Vec<_>>();
+            bail!(
+                "there is no complete point{}{}{}; {LIST}",
+                topic.unwrap_or_default(),
+                choice.at.map_or("", |_| " up to that time"),
+                hints.concat()
+            );
+        };
+        let name = &found.generation.name;
+        let is_rival = |other: &&&Generation| {
+            other.name.life != name.life && other.name < *name && other.last_time() > name.began
+        };
+        if let Some(other) = named.iter().find(is_rival) {
+            bail!(
+                "two clusters with the same id have run at once, and have written {} and {name}; name one with --from",
+                other.name
+            );
         }
-        best.with_context(|| {
-            format!(
-                "there is no complete point{}; {LIST}",
-                choice.at.map_or("", |_| " up to that time")
-            )
-        })
+        if let Some(why) = unreadable.filter(|_| !choice.allows_partial) {
+            bail!(
+                "{why}; to restore the last point before it, add {}",
+                options_for(found)
+            );
+        }
+        let unreadable = unreadable.map(|why| format!("later points are left out: {why}"));
+        let later = later
+            .map(|hint| format!("later points are left out, because they are partial; {hint}"));
+        Ok((found, unreadable.into_iter().chain(later).collect()))
+    }
+
+    /// Returns the options for the newest point that fits, and that does not need the packs of the point `damaged` of a generation.
+    pub(crate) fn options_without(
+        &self,
+        choice: &Choice,
+        of: &GenerationName,
+        damaged: usize,
+    ) -> Option<String> {
+        let is_sibling = |g: &&Generation| (&g.name.cluster, g.name.life) == (&of.cluster, of.life);
+        let found = self.0.iter().filter(is_sibling).filter_map(|generation| {
+            let count = if generation.name == *of {
+                damaged
+            } else {
+                usize::MAX
+            };
+            let mut points = generation.points.iter().take(count);
+            let point = points.rfind(|point| point.problem.is_none() && choice.fits(point))?;
+            let exact = Choice {
+                at: Some(point.time),
+                ..choice.clone()
+            };
+            // A later point has an earlier time if the clock was set back.
+            best(&[generation], &exact).filter(|chosen| chosen.number < count)
+        });
+        found
+            .max_by_key(|chosen| chosen.point.time)
+            .map(options_for)
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{format::GenerationName, generation::PointEntry};
 
     /// Negative times stand for partial points, and 0 for damage.
     fn generation(name: &str, times: &[i64]) -> Generation {
@@ -129,7 +238,7 @@ mod tests {
         let entry = |time: &i64| PointEntry {
             time: TimestampMs(time.abs()),
             problem: (*time < 0).then(String::new),
-            packs: Vec::new(),
+            ..PointEntry::default()
         };
         generation.points = times.iter().filter(|time| **time != 0).map(entry).collect();
         generation.damage = times.contains(&0).then(|| "damaged".into());
@@ -141,12 +250,31 @@ mod tests {
         const NEXT: &str = "a/25-00000000";
         for (name, times, at, allows_partial, expected) in [
             (NEXT, &[-26, 50][..], 99, false, "point 50"),
-            (NEXT, &[-26, 50], 49, false, "point 30"),
+            (
+                NEXT,
+                &[-26, 50],
+                49,
+                false,
+                "point 30: later points are left out, because they are partial",
+            ),
             (NEXT, &[-26, -50], 99, true, "point 40"),
             (NEXT, &[50], 19, false, "no complete point"),
-            (NEXT, &[50, 0], 99, false, "--at 50"),
+            (NEXT, &[50, 0], 99, false, "--at 1970-01-01T00:00:00.05Z"),
             (NEXT, &[50, 0], 50, false, "point 50"),
-            (NEXT, &[0], 99, false, "--at 25"),
+            (
+                NEXT,
+                &[0],
+                99,
+                false,
+                "--from a/10-00000000 --at 1970-01-01T00:00:00.03Z",
+            ),
+            (
+                NEXT,
+                &[50, 0],
+                99,
+                true,
+                "point 50: later points are left out: damaged",
+            ),
             ("a/5-00000000", &[6, 0], 99, false, "point 30"),
             ("a/45-00000007", &[50], 99, false, "point 50"),
             ("a/25-00000007", &[50], 99, false, "same id"),
@@ -158,12 +286,12 @@ mod tests {
             ]);
             let choice = Choice {
                 at: Some(TimestampMs(at)),
-                from: None,
                 allows_partial,
+                ..Choice::default()
             };
             let found = catalog.choose(&choice).map_or_else(
                 |error| error.to_string(),
-                |(g, number)| format!("point {}", g.points[number].time),
+                |(chosen, warnings)| format!("point {}: {}", chosen.point.time, warnings.concat()),
             );
             assert!(found.contains(expected), "{name} {times:?} {at}: {found}");
         }

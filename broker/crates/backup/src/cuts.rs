@@ -6,9 +6,9 @@ use std::{
     time::Duration,
 };
 
-use anyhow::{Context, bail, ensure};
+use anyhow::{Context, anyhow, ensure};
 use coordinators::transaction::Transactions;
-use metadata::Metadata;
+use metadata::{Image, Metadata};
 use parking_lot::Mutex;
 use partition::{Registry, Slot};
 use peers::Restore;
@@ -39,6 +39,33 @@ const PAUSE_ALONE: Duration = Duration::from_secs(1);
 /// Cuts without an upload are dropped after this time.
 const ROUND_TIMEOUT: Duration = STEP_TIMEOUT.saturating_mul(7);
 const SLOW_COMMIT: &str = "the commit of a transaction, or a dead letter, waits for a partition";
+/// A problem names so many partitions.
+const NAMED_MAX: usize = 20;
+
+/// Returns a sentence that says the same about each of some partitions; `None` without any.
+pub(crate) fn name_partitions(image: &Image, keys: &[PartitionKey], fault: &str) -> Option<String> {
+    let names = keys
+        .iter()
+        .take(NAMED_MAX)
+        .map(|key| partition_name(image, *key));
+    let names = names.collect::<Vec<_>>().join(", ");
+    match keys.len() {
+        0 => None,
+        1 => Some(format!("partition {names} {fault}")),
+        2..=NAMED_MAX => Some(format!("each of the partitions {names} {fault}")),
+        count => Some(format!(
+            "each of the partitions {names} and {} more {fault}",
+            count - NAMED_MAX
+        )),
+    }
+}
+
+pub(crate) fn partition_name(image: &Image, PartitionKey { topic, index }: PartitionKey) -> String {
+    match image.topic_by_id(topic) {
+        Some(topic) => format!("{}-{index}", topic.name),
+        None => format!("{topic}-{index}"),
+    }
+}
 
 /// A step of a round.
 #[derive(Debug, Serialize, Deserialize)]
@@ -223,13 +250,13 @@ impl Node {
             .is_some()
     }
 
-    /// Cuts all partitions that it can, and names one of the others.
+    /// Cuts all partitions that it can, and names the others.
     fn cut(&self, round: Uuid, partitions: &[(PartitionKey, LeaderEpoch)]) -> anyhow::Result<()> {
-        let (mut cuts, mut missing) = (Vec::new(), None);
+        let (mut cuts, mut missing) = (Vec::new(), Vec::new());
         for &(key, epoch) in partitions {
             match self.cut_one(key, epoch) {
                 Some(cut) => cuts.push((key, cut)),
-                None => missing = Some(key),
+                None => missing.push(key),
             }
         }
         self.rounds
@@ -238,15 +265,9 @@ impl Node {
             .context("the round has ended")?
             .cuts
             .extend(cuts);
-        if let Some(PartitionKey { topic, index }) = missing {
-            let name = self
-                .metadata
-                .image()
-                .topic_by_id(topic)
-                .map_or_else(|| topic.to_string(), |topic| topic.name.clone());
-            bail!("partition {name}-{index} is offline, or its leader is changing");
-        }
-        Ok(())
+        let fault = "is offline, or its leader is changing";
+        name_partitions(&self.metadata.image(), &missing, fault)
+            .map_or(Ok(()), |why| Err(anyhow!(why)))
     }
 
     fn cut_one(&self, key: PartitionKey, epoch: LeaderEpoch) -> Option<Cut> {

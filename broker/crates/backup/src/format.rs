@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! <cluster id>/<generation>/points/<number>   a sealed Point: the changes since the point before
+//! <cluster id>/<generation>/points/<number>.copy  the same bytes, because all later points need them
 //! <cluster id>/<generation>/points/loss       says why the generation is not continued
 //! <cluster id>/<generation>/packs/<random>    units of many partitions, then a JSON list of their Pieces
 //! <cluster id>/restores/<number>              claims a range of offsets and epochs for a restore
@@ -9,7 +10,6 @@
 
 use std::{collections::BTreeSet, fmt};
 
-use anyhow::{Context, ensure};
 use bytes::Bytes;
 use metadata::Image;
 use serde::{Deserialize, Serialize};
@@ -22,6 +22,8 @@ use storage::{
 use uuid::Uuid;
 
 pub(crate) const VERSION: u32 = 1;
+/// The name of a point's copy has this end. Release 0.3.0 writes no copies.
+pub(crate) const COPY: &str = ".copy";
 
 /// Names a generation: a full copy, and the points that continue it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -146,6 +148,9 @@ pub(crate) struct Pack {
     crc: u32,
     /// The position of the list of pieces.
     pieces_at: usize,
+    /// The checksum of that list. Release 0.3.0 does not write it.
+    #[serde(default)]
+    pieces_crc: Option<u32>,
     pub(crate) topics: BTreeSet<TopicId>,
 }
 
@@ -158,6 +163,18 @@ pub(crate) struct Piece {
     pub(crate) bytes: usize,
     pub(crate) append_times: Vec<AppendMark>,
     pub(crate) begins_segment: bool,
+    /// The checksum of the units. Release 0.3.0 does not write it.
+    #[serde(default)]
+    pub(crate) crc: Option<u32>,
+}
+
+/// The content of a pack.
+#[derive(Debug, Default)]
+pub(crate) struct Pieces {
+    /// The pieces without damage, with their units.
+    pub(crate) intact: Vec<(Piece, Bytes)>,
+    /// Why others are lost.
+    pub(crate) loss: Option<String>,
 }
 
 impl Pack {
@@ -172,37 +189,46 @@ impl Pack {
                 bytes: units.len() as u64,
                 crc: crc32c::crc32c(&units),
                 pieces_at,
+                pieces_crc: units.get(pieces_at..).map(crc32c::crc32c),
                 topics,
             },
             units.into(),
         ))
     }
 
-    /// Verifies the content, and returns the pieces with their units.
-    pub(crate) fn split(&self, mut content: Bytes) -> anyhow::Result<Vec<(Piece, Bytes)>> {
-        ensure!(
-            content.len() as u64 == self.bytes,
-            "it has {} bytes instead of {}",
-            content.len(),
-            self.bytes
-        );
-        ensure!(
-            crc32c::crc32c(&content) == self.crc,
-            "its checksum is wrong"
-        );
-        let pieces: Vec<Piece> = serde_json::from_slice(
-            content
-                .get(self.pieces_at..)
-                .context("it has no list of pieces")?,
-        )?;
-        let with_units = pieces.into_iter().map(|piece| {
-            ensure!(
-                piece.bytes <= content.len(),
-                "a piece is longer than the pack"
-            );
-            let units = content.split_to(piece.bytes);
-            Ok((piece, units))
+    /// Verifies the content of the pack with this name. Damage costs only the pieces that it touches, unless it is in their list.
+    pub(crate) fn split(&self, name: &str, mut content: Bytes) -> Pieces {
+        let why = if content.len() as u64 != self.bytes {
+            Some(format!(
+                "it has {} bytes instead of {}",
+                content.len(),
+                self.bytes
+            ))
+        } else if crc32c::crc32c(&content) != self.crc {
+            Some("its checksum is wrong".to_owned())
+        } else {
+            None
+        };
+        let is_intact = |bytes: &[u8], crc| why.is_none() || crc == Some(crc32c::crc32c(bytes));
+        let list = content.get(self.pieces_at..);
+        let list = list.filter(|list| is_intact(list, self.pieces_crc));
+        let pieces: Option<Vec<Piece>> = list.and_then(|list| serde_json::from_slice(list).ok());
+        let pieces = pieces.filter(|pieces| {
+            let bytes = |sum: usize, piece: &Piece| sum.checked_add(piece.bytes);
+            pieces.iter().try_fold(0, bytes) == Some(self.pieces_at)
         });
-        with_units.collect()
+        let no_list = pieces
+            .is_none()
+            .then(|| "its list of pieces is invalid".into());
+        let intact = pieces.into_iter().flatten().filter_map(|piece| {
+            let units = content.split_to(piece.bytes);
+            is_intact(&units, piece.crc).then_some((piece, units))
+        });
+        Pieces {
+            intact: intact.collect(),
+            loss: why
+                .or(no_list)
+                .map(|why| format!("{name} is damaged: {why}")),
+        }
     }
 }

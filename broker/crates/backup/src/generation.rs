@@ -1,26 +1,43 @@
-//! The sum of a generation's points.
+//! Reads and writes the points of a generation, and adds them up.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
 
+use anyhow::{Context, ensure};
+use bytes::Bytes;
 use futures::{StreamExt, stream};
-use storage::units::{Offset, PartitionKey, TimestampMs};
+use storage::{
+    sealed,
+    units::{Offset, PartitionKey, TimestampMs, TopicId},
+};
+use tracing::warn;
 
 use crate::{
     bucket::Bucket,
-    format::{Chain, GenerationName, Pack, Point, StoredMetadata},
+    format::{COPY, Chain, GenerationName, Pack, Pieces, Point, StoredMetadata},
 };
 
 /// So many points are read at a time.
 const READS_AT_ONCE: usize = 32;
-/// A round checks so many points: those of a week within a day.
-const CHECKED_PER_ROUND: usize = 8;
 
 /// The parts of a point that later ones do not replace.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct PointEntry {
     pub(crate) time: TimestampMs,
     pub(crate) problem: Option<String>,
     pub(crate) packs: Vec<Pack>,
+    /// The size of its object.
+    pub(crate) bytes: u64,
+    /// The ids of its topics. Points with the same topics share them.
+    pub(crate) topics: Arc<BTreeMap<String, TopicId>>,
+}
+
+/// A point as it was read.
+#[derive(Debug)]
+pub(crate) struct ReadPoint {
+    pub(crate) point: Point,
+    bytes: usize,
+    /// Why its copy was read instead.
+    pub(crate) loss: Option<String>,
 }
 
 /// A generation, up to one of its points.
@@ -37,13 +54,13 @@ pub struct Generation {
     pub(crate) highest_ends: BTreeMap<PartitionKey, Offset>,
     /// Why the next point cannot be read.
     pub(crate) damage: Option<String>,
-    /// The point with which the next search for losses begins.
-    next_checked: usize,
+    /// Why the copy of a point was read, for the first such point.
+    pub(crate) replaced_by_copy: Option<String>,
 }
 
 /// Returns the generations of a cluster, the oldest first.
 pub(crate) async fn names(bucket: &Bucket, cluster: &str) -> anyhow::Result<Vec<GenerationName>> {
-    let folders = bucket.list(cluster).await?;
+    let folders = bucket.folders(cluster).await?;
     let mut names: Vec<_> = folders
         .iter()
         .filter_map(|folder| GenerationName::parse(cluster, folder))
@@ -54,23 +71,59 @@ pub(crate) async fn names(bucket: &Bucket, cluster: &str) -> anyhow::Result<Vec<
 
 /// Returns one more than the highest number that names an object in a folder.
 pub(crate) async fn next_number(bucket: &Bucket, folder: &str) -> anyhow::Result<usize> {
-    let names = bucket.list(folder).await?;
+    let names = bucket.objects(folder, usize::MAX).await?;
     Ok(names
         .iter()
-        .filter_map(|name| name.parse::<usize>().ok()?.checked_add(1))
+        .filter_map(|name| {
+            name.trim_end_matches(COPY)
+                .parse::<usize>()
+                .ok()?
+                .checked_add(1)
+        })
         .max()
         .unwrap_or(0))
 }
 
-/// Returns a point and its size, or why it is lost.
+/// Returns a point, or why both it and its copy are lost.
 pub(crate) async fn read_point(
     bucket: &Bucket,
     name: String,
-) -> anyhow::Result<Result<(Point, usize), String>> {
-    Ok(bucket
+) -> anyhow::Result<Result<ReadPoint, String>> {
+    let parse = |bytes: Bytes, loss| {
+        Ok(ReadPoint {
+            point: Point::read(&name, &bytes)?,
+            bytes: bytes.len(),
+            loss,
+        })
+    };
+    let why = match bucket
         .read(&name)
         .await?
-        .and_then(|bytes| Ok((Point::read(&name, &bytes)?, bytes.len()))))
+        .and_then(|bytes| parse(bytes, None))
+    {
+        Ok(point) => return Ok(Ok(point)),
+        Err(why) => why,
+    };
+    let copy = bucket.read(&format!("{name}{COPY}")).await?;
+    Ok(copy
+        .and_then(|bytes| parse(bytes, Some(why.clone())))
+        .or(Err(why)))
+}
+
+/// Returns the content of a pack. Fails if the bucket does.
+pub(crate) async fn read_pack(
+    bucket: &Bucket,
+    generation: &GenerationName,
+    pack: &Pack,
+) -> anyhow::Result<Pieces> {
+    let name = generation.pack(pack);
+    Ok(match bucket.read(&name).await? {
+        Ok(content) => pack.split(&name, content),
+        Err(why) => Pieces {
+            loss: Some(why),
+            ..Pieces::default()
+        },
+    })
 }
 
 impl Generation {
@@ -83,8 +136,7 @@ impl Generation {
             chains: BTreeMap::new(),
             highest_ends: BTreeMap::new(),
             damage: None,
-            // Controllers can change before one has checked all points.
-            next_checked: uuid::Uuid::new_v4().as_fields().1.into(),
+            replaced_by_copy: None,
         }
     }
 
@@ -109,37 +161,38 @@ impl Generation {
             && let Some(read) = points.next().await
         {
             match read? {
-                Ok((point, bytes)) => generation.add(point, bytes),
+                Ok(ReadPoint { point, bytes, loss }) => {
+                    generation.add(point, bytes);
+                    generation.replaced_by_copy = generation.replaced_by_copy.or(loss);
+                }
                 Err(why) => generation.damage = Some(why),
             }
         }
         Ok(generation)
     }
 
-    /// Reads a few points in turn, and looks for their packs. Returns why one of these is lost.
-    pub(crate) async fn find_loss(&mut self, bucket: &Bucket) -> anyhow::Result<Option<String>> {
-        let count = self.points.len();
-        for number in (0..count)
-            .cycle()
-            .skip(self.next_checked)
-            .take(CHECKED_PER_ROUND.min(count))
-        {
-            let packs = match read_point(bucket, self.name.point(number)).await? {
-                Ok((point, _)) => point.packs,
-                Err(why) => return Ok(Some(why)),
-            };
-            for name in packs.iter().map(|pack| self.name.pack(pack)) {
-                if !bucket.has(&name).await? {
-                    return Ok(Some(format!("{name} is missing")));
-                }
-            }
-            self.next_checked = number + 1;
+    /// Writes the next point, and adds it. After an error, the bucket may have it.
+    pub(crate) async fn write(&mut self, bucket: &Bucket, point: Point) -> anyhow::Result<()> {
+        let content = Bytes::from(sealed::seal(&point).context("cannot encode a point")?);
+        let (name, bytes) = (&point.name, content.len());
+        ensure!(
+            bucket.create(name, content.clone()).await?,
+            "another controller has written {name}"
+        );
+        // The point can be restored without it.
+        if let Err(error) = bucket.put(&format!("{name}{COPY}"), content).await {
+            warn!(
+                point = name,
+                why = format!("{error:#}"),
+                "a point of the backup has no copy"
+            );
         }
-        Ok(None)
+        self.add(point, bytes);
+        Ok(())
     }
 
     /// Adds the next point, whose object has this size.
-    pub(crate) fn add(&mut self, point: Point, bytes: usize) {
+    fn add(&mut self, point: Point, bytes: usize) {
         let Point {
             time,
             problem,
@@ -148,8 +201,17 @@ impl Generation {
             packs,
             ..
         } = point;
+        let mut topics =
+            (self.points.last()).map_or_else(Arc::default, |last| Arc::clone(&last.topics));
         if let Some(metadata) = metadata {
             let image = metadata.image.restored();
+            let ids = image
+                .topics
+                .values()
+                .map(|topic| (topic.name.clone(), topic.id));
+            topics = Some(Arc::new(ids.collect()))
+                .filter(|ids| *ids != topics)
+                .unwrap_or(topics);
             self.chains
                 .retain(|key, _| image.topic_by_id(key.topic).is_some());
             self.metadata = StoredMetadata { image, ..metadata };
@@ -164,6 +226,8 @@ impl Generation {
             time,
             problem,
             packs,
+            bytes: bytes as u64,
+            topics,
         });
     }
 
@@ -173,6 +237,12 @@ impl Generation {
             .iter()
             .filter(|point| point.problem.is_none())
             .map(|point| point.time)
+    }
+
+    /// Returns the time of the last point, if it is partial.
+    pub fn last_partial_point(&self) -> Option<TimestampMs> {
+        let last = self.points.last()?;
+        last.problem.is_some().then_some(last.time)
     }
 
     pub(crate) fn is_complete(&self) -> bool {

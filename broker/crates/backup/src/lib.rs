@@ -2,7 +2,8 @@
 //!
 //! ```text
 //! controller ── round ──calls──> each node: cuts ──> upload ──> packs ┐
-//!                 └───────────────────────────────────────────> point ┴─ generation ──> catalog ──> restore
+//!     │           └───────────────────────────────────────────> point ┴─ generation ──> catalog ──> restore
+//!     └─ scrub ──reads again──────────────────────────────────────────────────┘
 //! ```
 //! [`format`](mod@format) defines the objects. Only [`bucket`] uses `object_store`.
 
@@ -15,12 +16,15 @@ mod format;
 mod generation;
 mod restore;
 mod round;
+mod scrub;
+#[cfg(test)]
+mod tests;
 mod upload;
 
 pub use backups::Backups;
-pub use bucket::Bucket;
+pub use bucket::{Bucket, OnOutage};
 pub use catalog::{Catalog, Choice};
 pub use controller::Status;
 pub use format::GenerationName;
 pub use generation::Generation;
-pub use restore::Plan;
+pub use restore::{Damage, Plan, Purpose, Restored};

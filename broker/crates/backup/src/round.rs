@@ -2,21 +2,21 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use anyhow::{Context, Error, ensure};
+use anyhow::{Error, ensure};
 use futures::future::join_all;
-use metadata::{Image, SHARE_GROUP_STATE, TRANSACTION_STATE, Topic};
-use peers::{Kind, json};
-use storage::{
-    sealed,
-    units::{LeaderEpoch, PartitionKey},
+use metadata::{
+    BackupCommand, Command, Image, KnownGeneration, SHARE_GROUP_STATE, TRANSACTION_STATE, Topic,
 };
+use peers::{Kind, Restore, json, level::Level};
+use storage::units::{LeaderEpoch, PartitionKey};
 use tokio::time::{sleep, timeout};
 use tracing::debug;
 use uuid::Uuid;
 
 use crate::{
     bucket::{Bucket, REQUEST_TIMEOUT},
-    cuts::{Node, STEP_TIMEOUT, Step},
+    controller::{Cluster, Facts},
+    cuts::{Node, STEP_TIMEOUT, Step, name_partitions},
     format::{Point, StoredMetadata, VERSION},
     generation::Generation,
     upload::{UPLOAD_TIME, Uploaded},
@@ -34,8 +34,8 @@ struct Round<'a> {
     node: &'a Arc<Node>,
     id: Uuid,
     image: Arc<Image>,
-    /// The first reason why the point is partial.
-    problem: Option<String>,
+    /// The reasons why the point is partial: the first one of each node, and one that concerns no node.
+    problems: BTreeMap<Option<i32>, String>,
 }
 
 /// Returns the leader and the leader epoch of each partition of some topics.
@@ -58,15 +58,11 @@ fn leaders(
     all.collect()
 }
 
-/// Returns the problem of a partition without a live leader.
+/// Returns the problem of the partitions without a live leader.
 fn leaderless(image: &Image) -> Option<String> {
-    image.topics.values().find_map(|topic| {
-        let index = topic
-            .partitions
-            .iter()
-            .position(|state| !state.leader.is_some_and(|node| image.is_live(node)))?;
-        Some(format!("partition {}-{index} has no leader", topic.name))
-    })
+    let mut all = leaders(image, |_| true);
+    all.retain(|_, (leader, _)| !leader.is_some_and(|node| image.is_live(node)));
+    name_partitions(image, &all.into_keys().collect::<Vec<_>>(), "has no leader")
 }
 
 fn without_secrets(mut image: Image) -> Image {
@@ -115,11 +111,14 @@ impl<'a> Round<'a> {
         let mut round = Self {
             node,
             id: Uuid::new_v4(),
-            problem: leaderless(&image),
+            problems: leaderless(&image)
+                .map(|why| (None, why))
+                .into_iter()
+                .collect(),
             image: Arc::clone(&image),
         };
         round.on_all(|_| Step::Begin(image.version)).await;
-        let pauses = round.problem.is_none()
+        let pauses = round.problems.is_empty()
             && [TRANSACTION_STATE, SHARE_GROUP_STATE]
                 .iter()
                 .any(|name| image.topics.contains_key(*name));
@@ -146,8 +145,9 @@ impl<'a> Round<'a> {
         }
         if leaders(&*latest_image(node).await?, |_| true) != leaders(&image, |_| true) {
             round
-                .problem
-                .get_or_insert_with(|| "partitions or their leaders keep changing".into());
+                .problems
+                .entry(None)
+                .or_insert_with(|| "partitions or their leaders keep changing".into());
         }
         Ok(round)
     }
@@ -175,20 +175,75 @@ impl<'a> Round<'a> {
     }
 
     fn note(&mut self, node: i32, why: &str) {
-        self.problem
-            .get_or_insert_with(|| format!("node {node}: {why}"));
+        let first = self.problems.entry(Some(node));
+        first.or_insert_with(|| format!("node {node}: {why}"));
+    }
+
+    /// Returns why the point is partial.
+    fn problem(&self) -> Option<String> {
+        let all = self
+            .problems
+            .values()
+            .map(String::as_str)
+            .collect::<Vec<_>>();
+        (!all.is_empty()).then(|| all.join("; "))
     }
 }
 
-/// Adds a point to a generation. Returns whether a node has more to upload. After an error, the bucket may have a point that `generation` lacks.
-pub(crate) async fn add_point(
+impl Cluster for Arc<Node> {
+    async fn prepare(&self) -> anyhow::Result<(Facts, Bucket)> {
+        let (image, config) = (self.metadata.image(), self.config.get());
+        let backup = &config.backup;
+        ensure!(
+            !backup.restore_pending,
+            "backups wait for chronosctl cluster resume-deliveries after a restore"
+        );
+        if image.has_members() {
+            (image.level).require(Level::BACKUPS, format_args!("a backup"))?;
+        }
+        let facts = Facts {
+            cluster_id: image.cluster_id.clone(),
+            life: match image.restore {
+                Some(Restore::Life(life)) => life,
+                Some(Restore::Drill) | None => 0,
+            },
+            now: self.registry.now(),
+            known: image.backup.generation.clone(),
+            full_interval_ms: backup.full_interval_ms,
+            retention_ms: (self.registry.expiry_time()).map_or(i64::MAX, |_| backup.retention_ms),
+            bytes_per_second: backup.bytes_per_second,
+        };
+        Ok((facts, self.bucket().await?))
+    }
+
+    async fn add_point(
+        &self,
+        bucket: &Bucket,
+        generation: &mut Generation,
+    ) -> anyhow::Result<bool> {
+        add_point(self, bucket, generation).await
+    }
+
+    async fn note(&self, known: KnownGeneration) -> anyhow::Result<()> {
+        if self.metadata.image().has_level(Level::BACKUP_STATE) {
+            let (metadata, command) = (self.metadata.clone(), BackupCommand::NoteGeneration(known));
+            let noted = async move { metadata.propose(Command::Backup(command)).await };
+            // A connection runs where it was opened, and the thread of backups blocks.
+            timeout(STEP_TIMEOUT, self.runtime.spawn(noted)).await???;
+        }
+        Ok(())
+    }
+}
+
+/// Returns whether a node has more to upload. After an error, the bucket may have a point that `generation` lacks.
+async fn add_point(
     node: &Arc<Node>,
     bucket: &Bucket,
     generation: &mut Generation,
 ) -> anyhow::Result<bool> {
     let mut round = Round::cut(node).await?;
     for _ in 1..ATTEMPTS {
-        let Some(why) = &round.problem else { break };
+        let Some(why) = round.problem() else { break };
         debug!(why, "the backup cuts the logs again");
         sleep(RETRY_AFTER).await;
         round = Round::cut(node).await?;
@@ -245,20 +300,13 @@ pub(crate) async fn add_point(
         point.chains.extend(uploaded.chains);
         point.packs.extend(uploaded.packs);
     }
-    point.problem = round.problem.or(behind.clone());
-    let content = sealed::seal(&point).context("cannot encode a point")?;
-    let bytes = content.len();
-    ensure!(
-        bucket.create(&point.name, content.into()).await?,
-        "another controller has written {}",
-        point.name
-    );
+    point.problem = round.problem().or(behind.clone());
     debug!(
         point = point.name,
         packs = point.packs.len(),
         problem = point.problem,
-        "wrote a point of the backup"
+        "writing a point of the backup"
     );
-    generation.add(point, bytes);
+    generation.write(bucket, point).await?;
     Ok(behind.is_some())
 }

@@ -183,6 +183,7 @@ impl Upload {
                 bytes: read.bytes.len(),
                 append_times: read.append_times,
                 begins_segment: read.begins_segment,
+                crc: Some(crc32c::crc32c(&read.bytes)),
             });
             (chain.end, chain.last) = (read.end, Some(read.last));
             if self.units.len() >= self.pack_bytes {

@@ -59,6 +59,7 @@ pub(crate) fn expire(
             Some((topic, TopicDue { id, due }))
         });
     let due_times = DueTimes {
+        paused_ms: 0,
         asked: now.wall,
         topics: topics.collect(),
     };

@@ -92,7 +92,11 @@ impl DeliveryContext {
                         .topic_by_id(topic)
                         .is_some_and(|topic| takes_dead_letters(topic))
                 })
-                .map(|set| set.first_missing(partition.key, partition.offsets().log_start.0));
+                .map(|set| {
+                    // An unreadable letter counts as open.
+                    let next = |from| Some(partition.log().next_visible(Offset(from)).ok()??.0);
+                    set.first_missing(partition.key, partition.offsets().log_start.0, next)
+                });
             Some(NeededRecords {
                 from: Offset(unfinished.into_iter().chain(open).min()?),
                 retention_ms: config.retention_ms,

@@ -137,6 +137,8 @@ pub enum Command {
         /// The new state.
         state: crate::pull_state::PullState,
     },
+    /// Changes the facts about backups and restores.
+    Backup(crate::backup_state::BackupCommand),
     /// Changes users, ACLs or quotas.
     Access(AccessCommand),
     /// Raises the level of the cluster. Only `Metadata::raise_level` proposes it.
@@ -186,6 +188,7 @@ impl Command {
                 Level::PULL_JOBS
             }
             Self::SavePullState { .. } => Level::PULL_JOBS,
+            Self::Backup(_) => Level::BACKUP_STATE,
             Self::InitCluster { .. }
             | Self::RegisterBroker { .. }
             | Self::DeleteTopic { .. }
@@ -259,6 +262,7 @@ impl fmt::Display for Command {
             Self::ForwardJob(command) => write!(f, "forward job: {command}"),
             Self::KeepEndedRule { .. } => f.write_str("keep the rule for ended schedules"),
             Self::SavePullState { key, .. } => write!(f, "save the pull state {key}"),
+            Self::Backup(_) => f.write_str("change the state of backups"),
             Self::Access(command) => command.fmt(f),
             Self::RaiseLevel { level, .. } => write!(f, "raise the level to {level}"),
             Self::DeclareSettings { node, .. } => write!(f, "declare the settings of node {node}"),

@@ -14,6 +14,7 @@ use storage::units::{PartitionKey, TopicId};
 
 use crate::{
     access::Access,
+    backup_state::BackupState,
     cluster_change::Broker,
     command::Command,
     forward_job::{ForwardCommand, ForwardJob},
@@ -47,6 +48,9 @@ pub struct Image {
     /// The last restore from a backup.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restore: Option<Restore>,
+    /// The facts about backups and restores.
+    #[serde(default, skip_serializing_if = "BackupState::is_empty")]
+    pub backup: BackupState,
     /// Settings that clients have changed, by the id of the broker; "" for all brokers.
     #[serde(default)]
     pub broker_configs: BTreeMap<String, BTreeMap<String, String>>,
@@ -200,6 +204,7 @@ impl Image {
                 Command::ForwardJob(_)
                     | Command::SavePullState { .. }
                     | Command::KeepEndedRule { .. }
+                    | Command::Backup(_)
             )
         {
             return Ok(());
@@ -357,6 +362,7 @@ impl Image {
             Command::ReplayJob(command) => command.apply(&mut self.replay_jobs),
             Command::ForwardJob(command) => self.change_job(command),
             Command::SavePullState { key, state } => state.apply(key, &mut self.pull_states),
+            Command::Backup(command) => self.backup.apply(command),
             Command::Access(command) => command.apply(Arc::make_mut(&mut self.access)),
             Command::RaiseLevel { level, settings } => self.raise_level(level, settings),
             Command::KeepEndedRule { forgot } => self.keep_ended_rule(forgot),

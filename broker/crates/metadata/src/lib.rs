@@ -12,6 +12,7 @@
 
 mod access;
 mod awaited_inboxes;
+mod backup_state;
 mod cluster_change;
 mod command;
 mod elections;
@@ -36,6 +37,7 @@ mod tests;
 
 pub use access::{Access, AccessCommand, NewUser};
 pub use awaited_inboxes::AwaitedInbox;
+pub use backup_state::{BackupCommand, BackupState, KnownGeneration};
 pub use cluster_change::Endpoints;
 pub use cluster_change::{Broker, ClusterChange, Member, PartitionChange, REPLICAS};
 pub use command::Command;

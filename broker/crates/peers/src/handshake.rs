@@ -205,12 +205,9 @@ impl Identity {
         }
         // A recovery is checked after the proofs, because it ends the outdated node.
         let is_recovery = own.replaces(theirs) || theirs.replaces(&own);
-        (own.generation != theirs.generation && !is_recovery).then(|| {
-            format!(
-                "nodes {} and {} {DIFFERENT_DATA_MESSAGE}",
-                self.node_id, other.node_id
-            )
-        })
+        let [own_name, other_name] = [self.node_id, other.node_id].map(|id| format!("node {id}"));
+        (own.generation != theirs.generation && !is_recovery)
+            .then(|| different_data((&own_name, &own), (&other_name, theirs)))
     }
 }
 
@@ -241,8 +238,19 @@ pub fn outdated_node(refusal: &str) -> Option<i32> {
 /// A secret that only the two ends of a TLS connection have; `None` without TLS.
 pub(super) type Binding = Option<[u8; 32]>;
 
-/// The end of the message about two nodes whose clusters were formed from copies of one single node.
-pub const DIFFERENT_DATA_MESSAGE: &str = "have different copies of the same data; start the node that has a backup from before the cluster, or that was recovered second, with an empty data folder";
+/// Returns the message about two nodes, each with its name, whose clusters have the same id and different data.
+pub fn different_data(first: (&str, &ClusterName), second: (&str, &ClusterName)) -> String {
+    let advice = match (first.1.restore, second.1.restore) {
+        (None, Some(_)) => format!("{} is from before the restore, so start it", first.0),
+        (Some(_), None) => format!("{} is from before the restore, so start it", second.0),
+        (one, other) if one != other => "they come from two restores, so start the node of the earlier one".into(),
+        _ => "start the node that has a backup from before the cluster, or that was recovered second,".into(),
+    };
+    format!(
+        "{} and {} have different copies of the same data; {advice} with an empty data folder",
+        first.0, second.0
+    )
+}
 
 /// The end of the message about a node that a recovery has left behind. Nodes compare it, so it does not change.
 pub const OUTDATED_MESSAGE: &str =

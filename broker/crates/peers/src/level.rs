@@ -70,6 +70,8 @@ impl Level {
     pub const INBOX_WAITS: Self = Self(4);
     /// Jobs take requests of operators, report dead letters, and have options for partitioners, the way back and the headers of etf1.
     pub const JOB_REQUESTS: Self = Self(4);
+    /// The metadata has the newest generation of the backup, and the times that do not count for retention after a restore.
+    pub const BACKUP_STATE: Self = Self(4);
     /// The level of this release.
     pub const LATEST: Self = Self::CANCELS;
 

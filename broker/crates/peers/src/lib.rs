@@ -22,7 +22,7 @@ mod resolver;
 mod transport;
 
 pub use handshake::{
-    ClusterName, DIFFERENT_DATA_MESSAGE, Identity, OUTDATED_MESSAGE, Restore, outdated_node,
+    ClusterName, Identity, OUTDATED_MESSAGE, Restore, different_data, outdated_node,
 };
 pub use levels::Levels;
 pub use listener::{Caller, Handler, serve};

@@ -5,7 +5,7 @@ use std::{fmt, path::PathBuf, str::FromStr, time::Duration};
 use anyhow::ensure;
 use security::secret::Secret;
 
-use crate::{ConfigError, Loaded, RESTORE_PENDING, cluster::read_secret};
+use crate::{ConfigError, Layer, Loaded, RESTORE_PENDING, cluster::read_secret};
 
 const URL: &str = "backup.url";
 const KEYS: [&str; 2] = ["backup.s3.access.key", "backup.s3.secret.key"];
@@ -75,8 +75,8 @@ pub struct BackupConfig {
     pub bytes_per_second: u64,
     /// `backup.s3.endpoint`
     pub endpoint: Option<String>,
-    /// `backup.s3.region`
-    pub region: String,
+    /// `backup.s3.region`; `None` if it is not set.
+    pub region: Option<String>,
     /// [`RESTORE_PENDING`]
     pub restore_pending: bool,
     /// The access key and the secret key; `None` if the environment has the credentials.
@@ -109,7 +109,9 @@ impl BackupConfig {
         }
         let region = l
             .given("backup.s3.region")
-            .filter(|region| region.chars().all(common::is_name_char));
+            .filter(|region| region.chars().all(common::is_name_char))
+            .ok_or_else(|| l.invalid("backup.s3.region", "expected a name such as eu-central-1"))?;
+        let has_region = l.get("backup.s3.region").1 != Layer::Default;
         Ok(Self {
             url,
             interval: l.millis("backup.interval.ms")?,
@@ -117,11 +119,7 @@ impl BackupConfig {
             retention_ms: l.number("backup.retention.ms")?,
             bytes_per_second: l.number("backup.max.bytes.per.second")?,
             endpoint: endpoint.map(str::to_owned),
-            region: region
-                .ok_or_else(|| {
-                    l.invalid("backup.s3.region", "expected a name such as eu-central-1")
-                })?
-                .to_owned(),
+            region: has_region.then(|| region.to_owned()),
             restore_pending: l.flag(RESTORE_PENDING)?,
             keys: has_keys.then(|| KEYS.map(|key| Secret::new(l.text(key)))),
         })

@@ -50,6 +50,14 @@ impl Log {
         Ok(None)
     }
 
+    /// Returns the offset of the first visible batch from `from` on, or `from` if that is within one. Returns `None` behind the last one.
+    ///
+    /// Offsets do not count records: held records take some, and a restore leaves over a billion unused.
+    pub fn next_visible(&self, from: Offset) -> Result<Option<Offset>, ReadError> {
+        let batch = self.first_batch_at_or_after_time(i64::MIN, from)?;
+        Ok(batch.map(|batch| from.max(Offset(batch.header.base_offset))))
+    }
+
     /// Returns the end of the last segment that may have a record older than `timestamp`. No visible record behind it is older.
     pub fn end_before_time(&self, timestamp: i64) -> Offset {
         let segments = self.segments_from(Offset(0));

@@ -118,18 +118,6 @@ impl Log {
         let end = writer.state.log_end;
         self.roll_if_due(&mut writer, 0, end, &config, (true, created_ms))
     }
-
-    /// Appends frames without records up to `end`, so that no record gets these offsets. The log must not lead.
-    pub fn skip_to(&self, end: Offset, epoch: LeaderEpoch, now_ms: i64) -> Result<(), AppendError> {
-        let mut first = self.offsets().log_end;
-        while first < end {
-            let next = end.min(first.plus(i32::MAX.into()));
-            let frame = removed_offsets(first.0, next.0 - 1, epoch.0)?;
-            self.append_copied(frame.bytes, &LogDescription::default(), epoch, now_ms)?;
-            first = next;
-        }
-        Ok(())
-    }
 }
 
 impl Writer {

@@ -19,8 +19,8 @@ pub struct RetentionRules {
     pub needed: Needs,
 }
 
-/// The records that each kind of reader needs: forward jobs, share groups, and tests that have moved the clock.
-pub type Needs = [Option<NeededRecords>; 3];
+/// The records that each kind of reader needs: forward jobs, share groups, tests that have moved the clock, and consumers after a restore.
+pub type Needs = [Option<NeededRecords>; 4];
 
 /// Records that somebody has not read yet. They stay although the rules would remove them, up to these limits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -133,7 +133,7 @@ mod tests {
             retention_ms: None,
             retention_bytes: None,
             file_delete_delay_ms: 0,
-            needed: [None; 3],
+            needed: [None; 4],
         };
         let segments = facts(&[(10, 100, 50), (20, 900, 50), (30, 200, 50), (40, 950, 10)]);
         let count = |rules, start| removable_count(&segments, Offset(start), &rules, 1000);
@@ -189,6 +189,7 @@ mod tests {
                 // A reader without limits that has read everything changes nothing.
                 needed: [
                     needed,
+                    None,
                     None,
                     Some(NeededRecords {
                         from: Offset(40),

@@ -10,17 +10,19 @@ use settings::{
 };
 use storage::units::LeaderEpoch;
 
-use crate::format::StoredMetadata;
+use crate::generation::Generation;
 
 /// Returns the image, and the settings that differ from `config` and that the metadata cannot have.
 pub(super) fn of_single_node(
-    stored: &StoredMetadata,
+    generation: &Generation,
     config: &Config,
     restore: Restore,
     epoch: LeaderEpoch,
 ) -> (Image, SettingValues) {
+    let stored = &generation.metadata;
     let (mut image, node) = (stored.image.clone(), config.node_id);
     image.restore = Some(restore);
+    image.backup.restore(generation.last_time().0);
     if restore == Restore::Drill {
         image.cluster_id = metadata::random_uuid();
     }

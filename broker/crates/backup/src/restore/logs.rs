@@ -11,7 +11,7 @@ use storage::{
     disk::RealDisk,
     log::{
         FlushPolicy, Log, LogConfig, LogDescription, LogOptions, Noted, Origin, Role, Syncer,
-        SyncerOptions,
+        SyncerOptions, Unit,
     },
     units::{LeaderEpoch, Offset, PartitionKey, Producer, TimestampMs},
 };
@@ -152,7 +152,9 @@ impl<'a> Logs<'a> {
             log.close(self.now_ms)?;
         }
         let (log, _) = Log::open(self.options(key)?)?;
-        log.skip_to(end, self.epoch, self.now_ms)?;
+        while let missing @ 1.. = end.0 - log.offsets().log_end.0 {
+            log.append(Unit::gap(missing, self.now_ms), self.epoch, self.now_ms)?;
+        }
         for open in log
             .producers()
             .iter()

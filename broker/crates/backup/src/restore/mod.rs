@@ -1,25 +1,25 @@
-//! Builds the folder of a single node from a point: [`folder`] makes it appear at once, [`image`] has its metadata, and [`logs`] its partitions.
+//! Builds the folder of a single node from a point: [`pieces`] reads its data, [`folder`] makes it appear at once, [`image`] has its metadata, and
+//! [`logs`] its partitions.
 
 mod folder;
 mod image;
 mod logs;
+mod pieces;
 
 use std::collections::BTreeMap;
 
 use anyhow::{Context, bail, ensure};
-use bytes::Bytes;
-use futures::{StreamExt, stream};
 use metadata::{StoppedMetadata, leader_epochs};
 use peers::Restore;
 use settings::{Config, SettingValues};
 use storage::units::{LeaderEpoch, Offset, PartitionKey, TimestampMs};
 use uuid::Uuid;
 
+pub use self::pieces::Damage;
 use self::{folder::NewFolder, logs::Logs};
 use crate::{
-    bucket::Bucket,
+    bucket::{self, Bucket},
     catalog::{Catalog, Choice},
-    format::{Chain, Pack, Piece},
     generation::{self, Generation},
 };
 
@@ -27,13 +27,38 @@ use crate::{
 const OFFSET_STEP: i64 = 1 << 30;
 /// The highest number of a restore. Each two of them add a segment to each log.
 const RESTORES_MAX: i32 = 1_000;
-/// So many packs are read at a time.
-const READS_AT_ONCE: usize = 3;
+
+/// The use of a restored node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Purpose {
+    /// It runs beside the original.
+    Drill,
+    /// It replaces the original.
+    Production {
+        /// The number of the restore, if the operator gives it. The bucket may then be read-only.
+        number: Option<i32>,
+    },
+}
+
+/// The result of a restore.
+#[derive(Debug)]
+pub struct Restored {
+    /// The data that is left out.
+    pub damage: Damage,
+    /// The settings of the original that only the node's file can have, and that the node's settings lack.
+    pub differing: SettingValues,
+    /// The number of the restore, if the bucket has refused to note it.
+    pub unclaimed: Option<i32>,
+}
 
 /// A restore that has not written anything yet.
 #[derive(Debug)]
 pub struct Plan {
     bucket: Bucket,
+    catalog: Catalog,
+    choice: Choice,
+    /// The newer data that the point lacks, and the points whose copies were read.
+    pub warnings: Vec<String>,
     /// It ends with the point, and has only the topics to restore.
     generation: Generation,
     /// The highest ends in all points of the cluster.
@@ -44,21 +69,23 @@ pub struct Plan {
 
 impl Plan {
     /// Finds the point.
-    pub async fn new(bucket: Bucket, choice: &Choice, topic: Option<&str>) -> anyhow::Result<Self> {
+    pub async fn new(bucket: Bucket, choice: Choice) -> anyhow::Result<Self> {
         let catalog = Catalog::read(&bucket).await?;
-        let (whole, number) = catalog.choose(choice)?;
+        let (chosen, mut warnings) = catalog.choose(&choice)?;
+        let whole = chosen.generation;
         let mut generation =
-            Generation::read_first(&bucket, whole.name.clone(), number + 1).await?;
+            Generation::read_first(&bucket, whole.name.clone(), chosen.number + 1).await?;
         if let Some(why) = generation.damage {
             bail!(why);
         }
+        let by_copy = generation.replaced_by_copy.iter();
+        warnings.extend(by_copy.map(|why| format!("{why}; its copy is intact")));
         let image = &mut generation.metadata.image;
-        if let Some(topic) = topic {
-            image.topics.retain(|name, _| name == topic);
-            ensure!(
-                !image.topics.is_empty(),
-                "the point has no topic {topic:?}; if it was deleted, name an earlier time with --at"
-            );
+        if let Some(topic) = &choice.topic {
+            // The internal topics have the places of the groups.
+            image
+                .topics
+                .retain(|name, found| name == topic || found.internal);
             image.forward_jobs.clear();
             image.replay_jobs.clear();
         }
@@ -92,6 +119,9 @@ impl Plan {
         }
         Ok(Self {
             bucket,
+            catalog,
+            choice,
+            warnings,
             generation,
             highest_ends,
             highest_epoch,
@@ -113,130 +143,100 @@ impl Plan {
         self.packs().map(|(_, pack)| pack.bytes).sum()
     }
 
-    /// Returns the packs with topics to restore, each with the number of its point.
-    fn packs(&self) -> impl Iterator<Item = (usize, &Pack)> {
-        let Generation {
-            points, metadata, ..
-        } = &self.generation;
-        let all = points
-            .iter()
-            .enumerate()
-            .flat_map(|(number, point)| point.packs.iter().map(move |pack| (number, pack)));
-        all.filter(|(_, pack)| {
-            pack.topics
-                .iter()
-                .any(|id| metadata.image.topic_by_id(*id).is_some())
-        })
-    }
-
-    /// Returns the pieces of a pack of this point, or why they are lost.
-    async fn read_pack(
-        &self,
-        number: usize,
-        pack: &Pack,
-    ) -> anyhow::Result<Result<Vec<(Piece, Bytes)>, String>> {
-        let Generation { name, points, .. } = &self.generation;
-        let name = name.pack(pack);
-        let pieces = self.bucket.read(&name).await?.and_then(|content| {
-            pack.split(content)
-                .map_err(|why| format!("{name} is damaged: {why}"))
-        });
-        let before = points.get(number).map_or(0, |point| point.time.0 - 1);
-        Ok(pieces.map_err(|why| format!("{why}; to restore an earlier point, add --at {before}")))
-    }
-
-    /// Passes on the pieces of all chains in order, and fails if one is missing.
-    async fn read(
-        &self,
-        mut progress: impl FnMut(u64),
-        mut take: impl FnMut(&Chain, Piece, Bytes) -> anyhow::Result<()>,
-    ) -> anyhow::Result<()> {
-        let chains = &self.generation.chains;
-        // A lost pack matters only if the point needs one of its pieces.
-        let mut gap = "the pieces of a partition have a gap".to_owned();
-        let read =
-            |(number, pack)| async move { (number, pack, self.read_pack(number, pack).await) };
-        let mut packs = stream::iter(self.packs()).map(read).buffered(READS_AT_ONCE);
-        let (mut ends, mut done) = (BTreeMap::new(), 0);
-        while let Some((number, pack, pieces)) = packs.next().await {
-            for (piece, units) in pieces?.map_err(|why| gap = why).unwrap_or_default() {
-                let is_needed = |chain: &&Chain| number >= chain.since && piece.end > chain.first;
-                let Some(chain) = chains.get(&piece.partition).filter(is_needed) else {
-                    continue;
-                };
-                // The segments of another leader can begin within a piece.
-                let end = ends
-                    .entry(piece.partition)
-                    .or_insert(piece.first.min(chain.first));
-                ensure!(piece.first == *end, gap);
-                *end = piece.end;
-                take(chain, piece, units)?;
-            }
-            done += pack.bytes;
-            progress(done);
-        }
-        for (key, chain) in chains {
-            let end = ends.get(key).unwrap_or(&chain.first);
-            ensure!(*end == chain.end, gap);
-        }
-        Ok(())
-    }
-
     /// Reads all data. `progress` gets the bytes that are done.
-    pub async fn verify(&self, progress: impl FnMut(u64)) -> anyhow::Result<()> {
-        self.read(progress, |_, _, _| Ok(())).await
+    pub async fn verify(&self, progress: impl FnMut(u64)) -> anyhow::Result<Damage> {
+        let damage = self.read(false, progress, |_, _, _| Ok(())).await?;
+        self.accept(damage)
     }
 
-    /// Returns the number of this restore, from 1. Unless it is a drill, no later one gets it.
-    async fn claim_number(&self, restore: Restore) -> anyhow::Result<i32> {
-        let folder = format!("{}/restores", self.generation.name.cluster);
-        let number = generation::next_number(&self.bucket, &folder).await?.max(1);
-        let number = i32::try_from(number)
-            .ok()
-            .filter(|number| *number <= RESTORES_MAX);
-        let number =
-            number.with_context(|| format!("{folder} counts more than {RESTORES_MAX} restores"))?;
-        if let Restore::Life(life) = restore {
-            let is_claimed = self
-                .bucket
-                .create(
-                    &format!("{folder}/{number}"),
-                    format!("{life:08x}\n").into(),
-                )
-                .await?;
-            ensure!(is_claimed, "another restore of this cluster has just begun");
+    /// Fails unless the damage costs nothing, or the restore may be partial.
+    fn accept(&self, damage: Damage) -> anyhow::Result<Damage> {
+        if damage.ended.is_empty() || self.choice.allows_partial {
+            return Ok(damage);
         }
-        Ok(number)
+        let earlier = (damage.first_point).and_then(|number| {
+            self.catalog
+                .options_without(&self.choice, &self.generation.name, number)
+        });
+        let earlier = earlier
+            .map(|options| format!("\nFor the last point without this damage, add {options}"));
+        bail!(
+            "{}\nTo restore all that is intact, add --allow-partial{}",
+            damage.lines().join("\n"),
+            earlier.unwrap_or_default()
+        )
     }
 
-    /// Builds the folder. Returns the settings of the original that only the node's file can have, and that `config` lacks. Blocks on the disk.
+    /// Returns the folder in which restores claim their numbers.
+    fn claims(&self) -> String {
+        format!("{}/restores", self.generation.name.cluster)
+    }
+
+    /// Fails unless a restore could claim its number, and the restored node could back up. Leaves no object behind.
+    pub async fn check_writes(&self) -> anyhow::Result<()> {
+        self.bucket.check_writes(&self.claims()).await
+    }
+
+    /// Returns the number of this restore, from 1, and whether the bucket has refused to note it. No later restore gets a noted number.
+    async fn claim_number(
+        &self,
+        restore: Restore,
+        given: Option<i32>,
+    ) -> anyhow::Result<(i32, bool)> {
+        let folder = self.claims();
+        let free = generation::next_number(&self.bucket, &folder).await?.max(1);
+        let free = i32::try_from(free)
+            .ok()
+            .filter(|free| *free <= RESTORES_MAX);
+        let free =
+            free.with_context(|| format!("{folder} counts more than {RESTORES_MAX} restores"))?;
+        let number = given.unwrap_or(free);
+        ensure!(
+            (free..=RESTORES_MAX).contains(&number),
+            "--restore-number must be from {free} to {RESTORES_MAX}; lower ones may have been used"
+        );
+        let Restore::Life(life) = restore else {
+            return Ok((number, false));
+        };
+        let (name, content) = (format!("{folder}/{number}"), format!("{life:08x}\n"));
+        match self.bucket.create(&name, content.into()).await {
+            Ok(true) => Ok((number, false)),
+            Ok(false) => bail!("another restore of this cluster has just begun"),
+            Err(error) if !bucket::is_refusal(&error) => Err(error),
+            Err(_) if given.is_some() => Ok((number, true)),
+            Err(error) => bail!(
+                "{error:#}\nA restore notes its number in the bucket, so that no other one uses its offsets. If the bucket is read-only, add --restore-number {free}, or a higher number if that one was given before"
+            ),
+        }
+    }
+
+    /// Builds the folder. Blocks on the disk.
     pub async fn restore(
         &self,
         config: &Config,
-        is_drill: bool,
+        purpose: Purpose,
         now: TimestampMs,
         progress: impl FnMut(u64),
-    ) -> anyhow::Result<SettingValues> {
+    ) -> anyhow::Result<Restored> {
         let folder = NewFolder::create(config, self.generation.log_bytes())?;
-        let restore = if is_drill {
-            Restore::Drill
-        } else {
-            Restore::Life(Uuid::new_v4().as_fields().0.max(1))
+        let (restore, given) = match purpose {
+            Purpose::Drill => (Restore::Drill, None),
+            Purpose::Production { number } => {
+                (Restore::Life(Uuid::new_v4().as_fields().0.max(1)), number)
+            }
         };
-        let number = self.claim_number(restore).await?;
+        let (number, is_refused) = self.claim_number(restore, given).await?;
         let epoch = LeaderEpoch(
             leader_epochs::of_time(now)
                 .max(self.highest_epoch.0)
                 .saturating_add(number * leader_epochs::RECOVERY_STEP),
         );
-        let (image, differing) =
-            image::of_single_node(&self.generation.metadata, config, restore, epoch);
+        let (image, differing) = image::of_single_node(&self.generation, config, restore, epoch);
         StoppedMetadata::create(folder.dir.path(), config.node_id, image.clone()).await?;
         let mut logs = Logs::new(&folder.dir, &image, epoch, now)?;
-        self.read(progress, |chain, piece, units| {
-            logs.append(chain, piece, units)
-        })
-        .await?;
+        let append = |chain: &_, piece, units| logs.append(chain, piece, units);
+        let stops_at_gap = !self.choice.allows_partial;
+        let damage = self.accept(self.read(stops_at_gap, progress, append).await?)?;
         for topic in image.topics.values() {
             for index in (0..).take(topic.partitions.len()) {
                 let key = PartitionKey {
@@ -254,6 +254,10 @@ impl Plan {
             }
         }
         folder.publish()?;
-        Ok(differing)
+        Ok(Restored {
+            damage,
+            differing,
+            unclaimed: is_refused.then_some(number),
+        })
     }
 }

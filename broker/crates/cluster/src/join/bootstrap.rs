@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use metadata::Image;
 use parking_lot::Mutex;
-use peers::{CallError, ClusterName, DIFFERENT_DATA_MESSAGE, outdated_node};
+use peers::{CallError, ClusterName, different_data, outdated_node};
 use serde::{Deserialize, Serialize};
 
 use super::member_file::RegisteredStart;
@@ -160,7 +160,7 @@ pub(super) fn next_step(own: &Status, seeds: &[SeedAnswer]) -> Step {
     };
     match members.iter().find(|(_, name)| name != cluster) {
         Some((at, other)) if other.id == cluster.id => {
-            Step::Wait(format!("{first} and {at} {DIFFERENT_DATA_MESSAGE}"))
+            Step::Wait(different_data((first, cluster), (at, other)))
         }
         Some((at, other)) => Step::Wait(format!(
             "{first} has data of cluster {}, and {at} of cluster {}; empty the data folder of one of them, or remove it from cluster.seeds",

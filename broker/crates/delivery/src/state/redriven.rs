@@ -41,11 +41,23 @@ impl LetterSet {
             .is_some_and(|byte| byte & bit != 0)
     }
 
-    /// Returns the first offset from `from` on that is not in the set.
-    pub(crate) fn first_missing(&self, key: PartitionKey, from: i64) -> i64 {
-        (from..i64::MAX)
-            .find(|offset| !self.contains((key, *offset)))
-            .unwrap_or(from)
+    /// Returns the offset of the first dead letter from `from` on that is not in the set, or one behind all dead letters. `next_letter` returns
+    /// the offset of the first one from an offset on.
+    pub(crate) fn first_missing(
+        &self,
+        key: PartitionKey,
+        mut from: i64,
+        next_letter: impl Fn(i64) -> Option<i64>,
+    ) -> i64 {
+        loop {
+            while self.contains((key, from)) {
+                from += 1;
+            }
+            match next_letter(from) {
+                Some(next) if next > from => from = next,
+                _ => return from,
+            }
+        }
     }
 
     pub(super) fn insert(&mut self, letter: LetterPosition) {
@@ -84,13 +96,15 @@ mod tests {
             even.insert((key, offset));
             odd.insert((key, offset + 1));
         }
-        assert_eq!(even.first_missing(key, 4_000), 4_001);
+        assert_eq!(even.first_missing(key, 4_000, Some), 4_001);
         for (block, bits) in &odd.blocks {
             even.merge(*block, bits);
         }
         assert_eq!(
-            [3_999, 4_000].map(|from| even.first_missing(key, from)),
+            [3_999, 4_000].map(|from| even.first_missing(key, from, Some)),
             [3_999, 4_200]
         );
+        let behind_gap = |from: i64| Some(from.max(4_000)).filter(|next| *next < 4_200);
+        assert_eq!(even.first_missing(key, 0, behind_gap), 4_200);
     }
 }

@@ -277,7 +277,7 @@ impl Registry {
         let rules = RetentionRules {
             retention_ms: None,
             retention_bytes: None,
-            needed: [None; 3],
+            needed: [None; 4],
             ..replica.config.retention
         };
         replica

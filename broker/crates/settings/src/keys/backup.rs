@@ -32,7 +32,7 @@ pub(super) const KEYS: [Key; 11] = [
         "backup.max.bytes.per.second",
         Kind::Long(100_000, I64),
         "50000000",
-        "Highest rate at which a node uploads.",
+        "Highest rate at which a node uploads, and at which the controller reads the backup again.",
     ),
     key(
         "backup.s3.endpoint",
@@ -44,7 +44,7 @@ pub(super) const KEYS: [Key; 11] = [
         "backup.s3.region",
         Kind::Text,
         "us-east-1",
-        "Region of the bucket.",
+        "Region of the bucket. With backup.s3.credentials=environment, AWS_REGION replaces the default.",
     ),
     key(
         "backup.s3.credentials",

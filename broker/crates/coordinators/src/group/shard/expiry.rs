@@ -36,6 +36,8 @@ pub struct DueTimes {
     pub asked: TimestampMs,
     /// The topics of which all leaders have answered.
     pub topics: HashMap<String, TopicDue>,
+    /// The time that does not count for retention, because the cluster was being restored.
+    pub paused_ms: i64,
 }
 
 /// When Kafka's retention time of a group's offsets begins.
@@ -179,7 +181,7 @@ impl GroupShard {
         now: TimestampMs,
         changes: &mut Changes,
     ) -> usize {
-        let retention_ms = self.config().offsets_retention_ms;
+        let retention_ms = (self.config().offsets_retention_ms).saturating_add(due_times.paused_ms);
         let idle = self.idle_offsets(id, kept);
         // A group that returns for one record needs all of its offsets. While a due time is not known, it can be any.
         let due_of = |idle: &Idle<'_>| {

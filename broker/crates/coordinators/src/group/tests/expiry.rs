@@ -110,6 +110,7 @@ fn an_answer_from_before_the_last_commit_is_not_kept() {
     let mut world = World::new();
     let (id, due) = (TopicId::from_u128(1), DueTime(0));
     let early = DueTimes {
+        paused_ms: 0,
         asked: world.now.wall,
         topics: [("t".to_owned(), TopicDue { id, due })].into(),
     };

@@ -1,18 +1,21 @@
 //! Responds to `CopyScheduledMessages`. [`partition::copies`] does the work.
 
-use std::{collections::HashSet, sync::Arc};
+use std::{collections::HashSet, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use data_plane::{Broker, schedule_calls::find_elsewhere};
+use kafka_compat::message_ids::MessageIdHash;
+use metadata::Image;
+use parking_lot::Mutex;
 use partition::{
     Partition,
-    copies::{Cancels, CopyTarget, Originals, Overdue},
+    copies::{CancelScan, Cancels, CopyTarget, Originals, Overdue, Undo},
     held::read::HeldRecord,
 };
 use peers::level::Level;
 use proto::admin::v1::{self as pb, copy_scheduled_messages_request::Source};
 use storage::units::{DueTime, Offset, ScheduleId, TimestampMs, TopicId};
-use tokio::sync::OwnedSemaphorePermit;
+use tokio::{sync::OwnedSemaphorePermit, task::AbortHandle, time::sleep};
 use tokio_util::sync::CancellationToken;
 use tonic::{Code, Status};
 use tracing::info;
@@ -28,10 +31,35 @@ use crate::grpc::{
 const KEYS_PER_SEARCH: usize = 200;
 /// The most offsets that a call skips. Each 2^31 of them can take a segment.
 const SKIPPED_MAX: i64 = 1 << 42;
+/// A scan waits so long for the next request of its undo.
+const SCAN_KEPT_FOR: Duration = Duration::from_mins(1);
+
+/// The scan of the node's last undo, and the task that drops it.
+#[derive(Clone, Debug, Default)]
+pub(super) struct KeptScan(Arc<Mutex<Option<(CancelScan, AbortHandle)>>>);
+
+impl KeptScan {
+    fn take(&self) -> Option<CancelScan> {
+        let (scan, dropping) = self.0.lock().take()?;
+        dropping.abort();
+        Some(scan)
+    }
+
+    fn keep(&self, scan: CancelScan) {
+        self.take();
+        let kept = self.clone();
+        let dropping = tokio::spawn(async move {
+            sleep(SCAN_KEPT_FOR).await;
+            kept.take();
+        });
+        *self.0.lock() = Some((scan, dropping.abort_handle()));
+    }
+}
 
 /// The `turn` is kept while the records are in memory, also if the client goes away.
 pub(super) async fn respond(
     broker: Arc<Broker>,
+    kept: &KeptScan,
     turn: Option<OwnedSemaphorePermit>,
     request: pb::CopyScheduledMessagesRequest,
 ) -> Result<pb::CopyScheduledMessagesResponse, Status> {
@@ -39,25 +67,8 @@ pub(super) async fn respond(
     let [partition] = filter.partitions.as_slice() else {
         return Err(invalid("filter.partitions", "must have one partition"));
     };
-    let (partition, image, now) = (Arc::clone(partition), broker.metadata.image(), broker.now());
-    if image.has_members() {
-        let allowed = image
-            .level
-            .require(Level::COPIED_IDS, format_args!("copying held records"));
-        allowed.map_err(|error| {
-            status(Code::FailedPrecondition, "LEVEL_TOO_LOW", error.to_string())
-        })?;
-    }
-    let is_internal = image
-        .topic_by_id(partition.key.topic)
-        .is_some_and(|topic| topic.internal);
-    let Some(hash) = partition
-        .id_hash()
-        .filter(|_| partition.config().schedule_enable && !is_internal)
-    else {
-        let why = "the topic keeps no message ids, so a repeated copy would double records; set chronos.dedup.window.ms and chronos.schedule.enable";
-        return Err(status(Code::FailedPrecondition, "NO_MESSAGE_IDS", why));
-    };
+    let (partition, now) = (Arc::clone(partition), broker.now());
+    let hash = hash_of_ids(&broker.metadata.image(), &partition)?;
     let overdue = match request.overdue() {
         pb::OverdueAction::Unspecified => Overdue::Undecided,
         pb::OverdueAction::Deliver => Overdue::Deliver,
@@ -78,6 +89,7 @@ pub(super) async fn respond(
         &partition,
         request.source,
         filter,
+        kept,
         Arc::clone(&turn),
     )
     .await?;
@@ -91,7 +103,7 @@ pub(super) async fn respond(
     // The copy ends if the client leaves.
     let ended = CancellationToken::new();
     let _ends = ended.clone().drop_guard();
-    let counts = blocking(move || {
+    let (counts, scan) = blocking(move || {
         let target = CopyTarget {
             registry: &broker.registry,
             partition: &of,
@@ -109,6 +121,9 @@ pub(super) async fn respond(
         })
     })
     .await?;
+    if let Some(scan) = scan {
+        kept.keep(scan);
+    }
     if !is_dry_run {
         partition
             .confirm_changes()
@@ -134,6 +149,29 @@ pub(super) async fn respond(
     })
 }
 
+/// Returns the hash of the message ids of a partition. Fails if it takes no copies.
+fn hash_of_ids(image: &Image, partition: &Partition) -> Result<MessageIdHash, Status> {
+    if image.has_members() {
+        let allowed = image
+            .level
+            .require(Level::COPIED_IDS, format_args!("copying held records"));
+        allowed.map_err(|error| {
+            status(Code::FailedPrecondition, "LEVEL_TOO_LOW", error.to_string())
+        })?;
+    }
+    let is_internal = image
+        .topic_by_id(partition.key.topic)
+        .is_some_and(|topic| topic.internal);
+    let Some(hash) = partition
+        .id_hash()
+        .filter(|_| partition.config().schedule_enable && !is_internal)
+    else {
+        let why = "the topic keeps no message ids, so a repeated copy would double records; set chronos.dedup.window.ms and chronos.schedule.enable";
+        return Err(status(Code::FailedPrecondition, "NO_MESSAGE_IDS", why));
+    };
+    Ok(hash)
+}
+
 /// Returns the end of the offsets that another topic may have used as schedule ids.
 fn source_end(source: Option<&Source>, partition: &Partition) -> Result<Offset, Status> {
     let Some(Source::Held(held)) = source else {
@@ -152,6 +190,7 @@ async fn originals(
     partition: &Arc<Partition>,
     source: Option<Source>,
     filter: Filter,
+    kept: &KeptScan,
     turn: Arc<Option<OwnedSemaphorePermit>>,
 ) -> Result<(Originals, Option<ScheduleId>), Status> {
     let is_own = |held: &pb::HeldRecords| {
@@ -185,13 +224,19 @@ async fn originals(
     };
     let (from, now) = (ScheduleId(cancelled.from_schedule_id.max(0)), broker.now());
     let (cancels, of) = (cancels(cancelled, &filter)?, Arc::clone(partition));
+    let kept = kept.take();
     blocking(move || {
         let _turn = turn;
+        let undo = Undo {
+            partition: &of,
+            cancels,
+            from,
+            fits: &|held| filter.fits(held),
+            now,
+        };
         let found = match restored {
-            Some(restored) => cancels
-                .select(&of, restored, &|held| filter.fits(held), now)
-                .map(|originals| (originals, None)),
-            None => cancels.read(&of, from, &|held| filter.fits(held), now),
+            Some(restored) => (undo.select(kept, restored)).map(|originals| (originals, None)),
+            None => undo.read(kept),
         };
         found.map_err(|error| of.held().read_failed(error))
     })

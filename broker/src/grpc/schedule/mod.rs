@@ -62,6 +62,7 @@ pub(super) struct Service {
     large_pages: Arc<Semaphore>,
     /// Limits the pages of records that are copied at the same time.
     copies: Arc<Semaphore>,
+    kept_scan: copy::KeptScan,
     /// Limits the large steps of bulk cancels that run at the same time.
     bulk_cancels: Arc<Semaphore>,
 }
@@ -73,6 +74,7 @@ impl Service {
             stopped,
             bulk_cancels: Arc::new(Semaphore::new(LARGE_PAGES_MAX)),
             copies: Arc::new(Semaphore::new(LARGE_PAGES_MAX)),
+            kept_scan: copy::KeptScan::default(),
             large_pages: Arc::new(Semaphore::new(LARGE_PAGES_MAX)),
         }
     }
@@ -326,9 +328,14 @@ impl ScheduleService for Service {
         request: Request<pb::CopyScheduledMessagesRequest>,
     ) -> Result<Response<pb::CopyScheduledMessagesResponse>, Status> {
         let turn = Arc::clone(&self.copies).acquire_owned().await.ok();
-        copy::respond(Arc::clone(&self.broker), turn, request.into_inner())
-            .await
-            .map(Response::new)
+        copy::respond(
+            Arc::clone(&self.broker),
+            &self.kept_scan,
+            turn,
+            request.into_inner(),
+        )
+        .await
+        .map(Response::new)
     }
 
     async fn get_schedule_stats(

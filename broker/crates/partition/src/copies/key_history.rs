@@ -1,7 +1,8 @@
 //! Reads from the log whether schedule keys were used after their records were cancelled. The index of keys forgets records that are settled.
 
 use std::{
-    collections::{BTreeSet, HashMap},
+    collections::{HashMap, HashSet},
+    hash::{BuildHasher, RandomState},
     io,
     ops::ControlFlow,
 };
@@ -13,7 +14,7 @@ use kafka_compat::{
 };
 use storage::{
     batch::BatchView,
-    frame::HoldFrame,
+    frame::{CancelFrame, HoldFrame},
     log::{Log, ReadError},
     record::{Record, RecordIter},
     units::Offset,
@@ -21,40 +22,75 @@ use storage::{
 
 use crate::held::HeldError;
 
-#[derive(Debug, Default)]
-struct Uses {
-    /// The units that have dropped a record of the key, and have no new one.
-    cancels: BTreeSet<Offset>,
-    /// The last unit with the key.
-    last: Offset,
+/// The history notes all keys until it has so many entries, which take about 50 MB. Then each request reads the log again for its own keys.
+const ENTRIES_MAX: usize = 1 << 20;
+
+/// A hash of a schedule key that is long enough to stand for it.
+type KeyHash = [u64; 2];
+
+/// A unit of the log.
+#[derive(Clone, Copy, Debug)]
+struct UnitFacts {
+    offset: Offset,
+    /// Whether it may have dropped records.
+    may_cancel: bool,
 }
 
-/// The uses of some schedule keys.
+/// The uses of schedule keys from an offset on.
 #[derive(Debug, Default)]
 pub(super) struct KeyHistory {
-    keys: HashMap<Bytes, Uses>,
-    /// The next unit to read; `None` without keys.
+    hasher: RandomState,
+    /// The keys of the current request.
+    watched: HashSet<KeyHash>,
+    /// Whether only these are noted.
+    is_full: bool,
+    /// The last unit with each key.
+    last: HashMap<KeyHash, Offset>,
+    /// The units that may have dropped a record, each with the key of a new one in it.
+    replacing: HashSet<(KeyHash, Offset)>,
+    /// The next unit to read; `None` until a key is watched.
     next: Option<Offset>,
     /// Retention or compaction may have removed uses below this offset.
     complete_from: Offset,
 }
 
 impl KeyHistory {
-    /// Adds a key whose record the unit at this offset has dropped.
-    pub(super) fn watch(&mut self, key: &Bytes, at: Offset) {
-        self.keys.entry(key.clone()).or_default().cancels.insert(at);
-        self.next = Some(self.next.map_or(at, |next| next.min(at)));
+    fn hash(&self, key: &[u8]) -> KeyHash {
+        [0, 1].map(|half: u8| self.hasher.hash_one((half, key)))
+    }
+
+    /// Takes the keys of a request. The unit `from` is the same for all requests, and none of the keys was dropped before it.
+    pub(super) fn watch<'a>(&mut self, keys: impl Iterator<Item = &'a Bytes>, from: Offset) {
+        if self.is_full {
+            *self = Self {
+                is_full: true,
+                ..Self::default()
+            };
+        }
+        self.watched = keys.map(|key| self.hash(key)).collect();
+        if !self.watched.is_empty() {
+            self.next.get_or_insert(from);
+        }
     }
 
     /// Returns whether the unit that has dropped the record of a key has its next one.
     pub(super) fn is_replaced(&self, key: &[u8], at: Offset) -> bool {
-        self.keys
-            .get(key)
-            .is_some_and(|uses| !uses.cancels.contains(&at))
+        self.replacing.contains(&(self.hash(key), at))
     }
 
     pub(super) fn has_changed(&self, key: &[u8], after: Offset) -> bool {
-        self.keys.get(key).is_some_and(|uses| uses.last > after)
+        (self.last.get(&self.hash(key))).is_some_and(|last| *last > after)
+    }
+
+    /// Passes over so many copies, if nothing else was appended. Each other cancel of their keys is older than the HOLD of their originals.
+    pub(super) fn pass_over_copies(&mut self, count: usize, log: &Log) {
+        let end = log.offsets().log_end;
+        if self
+            .next
+            .is_some_and(|next| usize::try_from(end.0 - next.0) == Ok(count))
+        {
+            self.next = Some(end);
+        }
     }
 
     pub(super) fn is_known_from(&self, offset: Offset) -> bool {
@@ -75,10 +111,12 @@ impl KeyHistory {
                 if first.is_hidden() && first.records_count == 0 && first.max_timestamp < 0 {
                     self.complete_from = self.complete_from.max(end);
                 }
-                result = unit
-                    .frames
-                    .iter()
-                    .try_for_each(|frame| self.read(frame, Offset(first.base_offset)));
+                let facts = UnitFacts {
+                    offset: Offset(first.base_offset),
+                    may_cancel: (unit.frames.iter())
+                        .any(|frame| CancelFrame::may_be(&frame.header)),
+                };
+                result = (unit.frames.iter()).try_for_each(|frame| self.read(frame, facts));
             }
             if result.is_ok() {
                 ControlFlow::Continue(())
@@ -93,8 +131,8 @@ impl KeyHistory {
         result
     }
 
-    fn read(&mut self, frame: &BatchView, unit: Offset) -> Result<(), HeldError> {
-        let (header, damaged) = (&frame.header, |error| HeldError::Frame(unit, error));
+    fn read(&mut self, frame: &BatchView, unit: UnitFacts) -> Result<(), HeldError> {
+        let (header, damaged) = (&frame.header, |error| HeldError::Frame(unit.offset, error));
         if let Some(hold) = HoldFrame::parse(frame).map_err(damaged)? {
             for record in hold.records().take_while(|_| hold.has_keys) {
                 self.note(key_of(&record.map_err(damaged)?), unit, true);
@@ -107,7 +145,8 @@ impl KeyHistory {
         } else if !(header.is_hidden() || header.is_fire() || header.is_control()) {
             let unreadable = || {
                 ReadError::Io(io::Error::other(format!(
-                    "the batch at offset {unit} cannot be decoded"
+                    "the batch at offset {} cannot be decoded",
+                    unit.offset
                 )))
             };
             for record in RecordIter::new(
@@ -127,11 +166,15 @@ impl KeyHistory {
         Ok(())
     }
 
-    fn note(&mut self, key: Option<&[u8]>, unit: Offset, is_record: bool) {
-        if let Some(uses) = key.and_then(|key| self.keys.get_mut(key)) {
-            uses.last = unit;
-            if is_record {
-                uses.cancels.remove(&unit);
+    fn note(&mut self, key: Option<&[u8]>, unit: UnitFacts, is_record: bool) {
+        let Some(key) = key.map(|key| self.hash(key)) else {
+            return;
+        };
+        self.is_full |= self.last.len() + self.replacing.len() >= ENTRIES_MAX;
+        if !self.is_full || self.watched.contains(&key) {
+            self.last.insert(key, unit.offset);
+            if is_record && unit.may_cancel {
+                self.replacing.insert((key, unit.offset));
             }
         }
     }

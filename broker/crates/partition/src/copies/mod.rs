@@ -1,8 +1,9 @@
 //! Holds copies of records: of cancelled ones from this log, or of held ones from another topic (ADR 31).
 //!
-//! [`cancelled`] finds the cancelled records, [`key_history`] says which of their schedule keys have changed since, and [`record`] makes the
+//! [`cancel_scan`] finds the cancels, [`cancelled`] their records, [`key_history`] says which of their schedule keys have changed since, and [`record`] makes the
 //! copies. The message id of a copy names its original, so each is held once.
 
+mod cancel_scan;
 mod cancelled;
 mod key_history;
 mod record;
@@ -12,13 +13,15 @@ use std::collections::{HashMap, HashSet};
 use bytes::Bytes;
 use kafka_compat::message_ids::MessageIdHash;
 use storage::{
-    batch::BatchHeader,
-    frame::Holds,
-    log::{AppendError, Frame, Unit},
+    log::{AppendError, Unit},
     units::{Offset, ScheduleId, TimestampMs, TopicId},
 };
 
-pub use self::{cancelled::Cancels, record::Overdue};
+pub use self::{
+    cancel_scan::{CancelScan, Cancels},
+    cancelled::Undo,
+    record::Overdue,
+};
 use self::{
     key_history::KeyHistory,
     record::{Original, RecordCopy},
@@ -63,7 +66,8 @@ pub struct CopyCounts {
 pub struct Originals {
     topic: TopicId,
     records: Vec<Original>,
-    history: KeyHistory,
+    /// The scan that has found their cancels.
+    scan: Option<CancelScan>,
     counts: CopyCounts,
     /// The cancelled records that the log lacks, and whether each is counted as gone.
     pub removed: Vec<(ScheduleId, bool)>,
@@ -133,19 +137,21 @@ pub struct CopyTarget<'a> {
 }
 
 impl CopyTarget<'_> {
-    /// Holds the copies. `on_unit` notifies the fire loop, and returns whether to continue. The caller waits for [`Partition::confirm_changes`]. Blocks on the disk.
+    /// Holds the copies, and returns the scan for the next request. `on_unit` notifies the fire loop, and returns whether to continue. The caller waits for [`Partition::confirm_changes`]. Blocks on the disk.
     pub fn hold(
         &self,
         originals: Originals,
         on_unit: impl Fn() -> bool,
-    ) -> Result<CopyCounts, HeldError> {
+    ) -> Result<(CopyCounts, Option<CancelScan>), HeldError> {
         let Originals {
             topic,
             records,
-            mut history,
+            mut scan,
             mut counts,
             ..
         } = originals;
+        let mut no_history = KeyHistory::default();
+        let history = (scan.as_mut()).map_or(&mut no_history, |scan| &mut scan.history);
         let (config, source) = (self.partition.config(), (topic, self.partition.key.index));
         let (mut records, mut unit, mut bytes) = (records.into_iter().peekable(), Vec::new(), 0);
         while let Some(original) = records.next() {
@@ -159,7 +165,7 @@ impl CopyTarget<'_> {
             if unit.len() == UNIT_RECORDS_MAX || bytes >= UNIT_BYTES_MAX || records.peek().is_none()
             {
                 counts = loop {
-                    if let Some(counts) = self.try_unit(&unit, &mut history, counts.clone())? {
+                    if let Some(counts) = self.try_unit(&unit, history, counts.clone())? {
                         break counts;
                     }
                 };
@@ -169,7 +175,7 @@ impl CopyTarget<'_> {
                 (unit, bytes) = (Vec::new(), 0);
             }
         }
-        Ok(counts)
+        Ok((counts, scan))
     }
 
     /// Leaves the offsets of another log unused, so that no later record gets one of them as its schedule id. Blocks on the disk.
@@ -180,12 +186,7 @@ impl CopyTarget<'_> {
         }
         let end = source_end.plus(LATER_OFFSETS);
         while let missing @ 1.. = end.0 - self.partition.offsets().log_end.0 {
-            let offsets =
-                BatchHeader::plain(i32::try_from(missing).unwrap_or(i32::MAX), self.now.0);
-            let (header, body) = Holds::default().encode(&offsets, &[], None);
-            let unit = Unit {
-                frames: vec![Frame { header, body }],
-            };
+            let unit = Unit::gap(missing, self.now.0);
             (self.partition.append_own(unit, self.now)).map_err(HeldError::Append)?;
         }
         tracing::info!(topic = %self.partition.topic, partition = self.partition.key.index, from = first.0, to = end.0,
@@ -257,9 +258,11 @@ impl CopyTarget<'_> {
         if lacks_space {
             return Err(HeldError::Append(AppendError::StorageFull));
         }
-        Ok(self
-            .append(&mut state, &new, before.unwrap_or_default())?
-            .then_some(counts))
+        let is_appended = self.append(&mut state, &new, before.unwrap_or_default())?;
+        if is_appended {
+            history.pass_over_copies(new.len(), partition.log());
+        }
+        Ok(is_appended.then_some(counts))
     }
 
     /// Appends copies to a topic whose held records have the size `before`. Returns false if the message ids have changed since their lookup.

@@ -1,4 +1,4 @@
-"""Measures backups of three nodes: scripts/python.sh bench/bench_backup.py [latency] [s3] [loss]. docs/benchmarks.md has the method."""
+"""Measures backups of three nodes: scripts/python.sh bench/bench_backup.py [latency] [s3] [loss] [undo]. docs/benchmarks.md has the method."""
 
 from __future__ import annotations
 
@@ -22,8 +22,8 @@ from typing import Any
 from confluent_kafka import TopicPartition
 
 from backups.s3 import S3
-from backups.steps import back_up, ctl, folder_settings, values
-from harness.clients import consumer, create_topic, producer
+from backups.steps import back_up, ctl, folder_settings, new_node, restored, values
+from harness.clients import consumer, create_topic, producer, send_all
 from harness.cluster import Cluster
 from harness.environment import chronosctl, setting
 from harness.node import Node
@@ -51,8 +51,8 @@ def bench(cluster: Cluster, *words: object) -> dict[str, Any]:
     return result
 
 
-def cpu_seconds(cluster: Cluster) -> float:
-    fields = (Path(f"/proc/{node.pid}/stat").read_text().rpartition(")")[2].split() for node in cluster.nodes)
+def cpu_seconds(nodes: list[Node]) -> float:
+    fields = (Path(f"/proc/{node.pid}/stat").read_text().rpartition(")")[2].split() for node in nodes)
     return sum(int(own[11]) + int(own[12]) for own in fields) / os.sysconf("SC_CLK_TCK")
 
 
@@ -81,9 +81,9 @@ def s3() -> None:
         node, rounds = cluster.nodes[0], 10
         back_up(node)
         gigabytes = bench(cluster, "produce", "-p", 6, "-n", int(500_000 * SCALE))["value_bytes_total"] / 1e9
-        before = cpu_seconds(cluster)
+        before = cpu_seconds(cluster.nodes)
         back_up(node)
-        print(f"CPU of all nodes per GB uploaded: {(cpu_seconds(cluster) - before) / gigabytes:.1f} s")
+        print(f"CPU of all nodes per GB uploaded: {(cpu_seconds(cluster.nodes) - before) / gigabytes:.1f} s")
     with contextlib.closing(S3()) as server, running(*server.settings, "backup.interval.ms=3600000", has_folder=False) as cluster:
         node = cluster.nodes[0]
         for number in range(int(30 * SCALE)):
@@ -164,9 +164,41 @@ def loss() -> None:
         lose(share)
 
 
+def undo_from_backup(count: int) -> None:
+    with tempfile.TemporaryDirectory(dir=os.environ.get("BENCH_DIR")) as name:
+        settings = [*folder_settings(scratch := Path(name)), "log.retention.check.interval.ms=200"]
+        with new_node(scratch, settings) as node:
+            create_topic(node.kafka, "t", 1, {"segment.bytes": "1048576"})
+            sender = producer(node.kafka, **{"queue.buffering.max.messages": 0})
+            for number in range(count):
+                headers = {"chronos-deliver-after": f"{1000 + number * 7919 % 40_000}m", "chronos-schedule-key": str(number)}
+                sender.produce("t", bytes(100), str(number), headers=headers)
+            assert not sender.flush(PATIENCE_S)
+            back_up(node)
+            # The cancels must be in later segments than the records.
+            send_all(node.kafka, "t", [bytes(600_000)] * 4)
+            end = ctl(node, "topic", "describe", "t")[0]["partitions"][0]["end_offset"]
+            request = node.ctl("schedule", "cancel", "-t", "t", "--all").stderr.split()[-1]
+            ctl(node, "topic", "trim", "t", "-p", 0, "--before", end - 1)
+            wait_until("the records are removed", lambda: not list(node.partition_dir("t").glob(f"segments/{0:020}.log")), PATIENCE_S)
+            with restored(scratch, settings, "--topic", "t") as side:
+                command = [chronosctl(), "--admin", node.grpc, "-o", "json", "schedule", "copy", "-t", "t", "--request", request, "--source", side.grpc]
+                before, began = cpu_seconds([node]), time.monotonic()
+                # It fails because the log begins after the time of the request.
+                counts = json.loads(subprocess.run(command, capture_output=True, text=True, check=False).stdout)
+                assert counts["copied"] == count, counts
+                print(f"undo of {count} records from a backup: {cpu_seconds([node]) - before:.1f} s of the node's CPU and {peak_mb(node.pid):.0f} MB, {time.monotonic() - began:.1f} s in all")
+
+
+def undo() -> None:
+    """Undoes the cancel of records with schedule keys that only a backup has, on a single node."""
+    for count in 100_000, 1_000_000:
+        undo_from_backup(int(count * SCALE))
+
+
 if __name__ == "__main__":
     clean_up_on_sigterm()
-    MEASURES = {measure.__name__: measure for measure in (latency, s3, loss)}
+    MEASURES = {measure.__name__: measure for measure in (latency, s3, loss, undo)}
     if not set(sys.argv[1:]) <= set(MEASURES):
         sys.exit(f"the measures are: {' '.join(MEASURES)}")
     for chosen in sys.argv[1:] or MEASURES:

@@ -8,6 +8,7 @@ mod memory;
 pub mod partitioner;
 mod rate_limit;
 mod retry;
+pub mod topic_patterns;
 
 pub use self::{
     memory::{MemoryBudget, Reservation},

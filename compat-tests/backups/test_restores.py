@@ -20,6 +20,7 @@ from harness.clients import create_topic, header, producer, read_all, send_all
 from harness.cluster import Cluster
 from harness.environment import COMPAT_TESTS, chronosctl
 from harness.node import Node, node_command
+from harness.probes import health
 from harness.waiting import WAIT_S, wait_until
 from held_records.test_copies import AFTER, ID, KEY, LATER, copy, held, run, send
 from share_groups import stored_queue
@@ -132,16 +133,16 @@ def test_a_deleted_topic_is_merged_from_a_drill_that_changes_nothing(scratch: Pa
         back_up(node)
         create_topic(node.kafka, "t")
         objects = files(scratch / "backup")
-        offline(new_node(scratch, settings), "restore", "--topic", "t", fails="earlier time")
+        offline(new_node(scratch, settings), "restore", "--topic", "other", fails='no complete point with the topic "other"')
         forwarding = ["forward.topics=t", f"forward.bootstrap.servers={node.kafka}"]
         with restored(scratch, [*settings, *forwarding], "--topic", "t", "--at", point_ms) as side:
             assert copy(node, "t", "--source", side.grpc) == {"copied": 1}
             assert (values(side, "t"), held(node, "t")) == (["delivered"], before)
             ctl(side, "cluster", "resume-deliveries")
-            assert "drill" in side.ctl("backup", "now").stderr
+            assert "drill" in side.ctl("backup", "now").stderr and "BACKUP_LATE" in [problem["reason"] for problem in health(side)[1]]
             wait_until("the job is paused", lambda: "paused" in side.ctl("forward", "status").stdout, WAIT_S)
             assert files(scratch / "backup") == objects and not values(node, "t")
-            with restored(scratch, settings, "--topic", "t", "--at", point_ms) as second:
+            with restored(scratch, settings, "--topic", "t") as second:
                 for source in side, second:
                     ctl(node, "pull", "start", "t", "--from", source.kafka, "--into", "t.restored", "--start", "earliest", "--overdue", "deliver")
                     wait_until("the records are merged", lambda: ctl(node, "pull", "status")[0]["behind"] == 0, WAIT_S)
@@ -267,22 +268,20 @@ def test_a_log_that_has_lost_its_end_is_uploaded_again(scratch: Path, settings: 
             assert values(node, "t") == ["common", last]
 
 
-def test_each_damaged_object_is_refused_and_a_lost_one_is_replaced(scratch: Path, settings: list[str]) -> None:
+def test_each_damaged_object_is_named_and_a_lost_one_is_replaced(scratch: Path, settings: list[str]) -> None:
     with new_node(scratch, settings) as node:
         for value in "a", "b":
             send(node, "t", {value: {}})
             back_up(node)
         back_up(node)
         objects, empty = files(scratch / "backup"), new_node(scratch, settings)
-        newest = max(objects)
-        for path, content in objects.items():
+        for path, content in ((path, content) for path, content in objects.items() if path.suffix != ".copy"):
             middle = len(content) // 2
-            other = next(objects[other] for other in path.parent.iterdir() if other != path)
+            other = next(objects[other] for other in path.parent.iterdir() if other.stem != path.stem)
             for damaged in content[:middle] + bytes([content[middle] ^ 1]) + content[middle + 1:], content[:-1], b"", other, None:
                 path.unlink() if damaged is None else path.write_bytes(damaged)
-                # Nothing refers to the newest point.
-                if damaged is not None or path != newest:
-                    offline(empty, "restore", "--dry-run", fails=path.name)
+                # A point has a copy.
+                assert path.name in offline(empty, "restore", "--dry-run", fails=path.name if path.parent.name == "packs" else "")
             path.write_bytes(content)
         (pack := min(objects)).unlink()
         offline(empty, "restore", fails=f"{pack.name} is missing")
@@ -291,6 +290,11 @@ def test_each_damaged_object_is_refused_and_a_lost_one_is_replaced(scratch: Path
         assert len(back_up(node)["generations"]) == 2
         offline(empty, "restore", "--dry-run")
         offline(node, "restore", fails="is not empty")
+        node.kill()
+        (scratch / "backup").rename(scratch / "unmounted")
+        (scratch / "backup").mkdir()
+        assert "has vanished" in back_up(node.start())["problem"] and "BACKUP_LATE" in [problem["reason"] for problem in health(node)[1]]
+        assert not back_up(node, "--full")["late"]
     with new_node(scratch, settings) as stranger:
         [generation] = back_up(stranger)["generations"]
     offline(empty, "restore", fails="several clusters")

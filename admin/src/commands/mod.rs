@@ -29,6 +29,7 @@ mod settings;
 mod tests;
 mod top;
 mod topic;
+mod topic_reader;
 mod txn;
 mod user;
 mod version;
@@ -70,7 +71,7 @@ pub use replay::{
 pub use rpc::RpcArgs;
 pub use schedule::{Filter as ScheduleFilter, RecordChoice, ScheduleCommand};
 pub use top::TopArgs;
-pub use topic::{TopicChange, TopicCommand};
+pub use topic::{TopicChange, TopicCommand, TopicRestoreArgs};
 pub use txn::{AbortArgs, TxnCommand};
 pub use user::UserCommand;
 pub use work::WorkArgs;
@@ -142,7 +143,7 @@ pub async fn run(cli: Cli) -> anyhow::Result<ExitCode> {
         Command::Txn(command) => txn::run(&target.bootstrap().await?, format, command).await,
         Command::Dedup(command) => dedup::run(&target.admin().await?, format, command).await,
         Command::Replay(command) => replay::run(&target.admin().await?, format, command).await,
-        Command::Schedule(command) => schedule::run(&target.admin().await?, format, command).await,
+        Command::Schedule(command) => schedule::run(target, format, command).await,
         Command::Forward(command) => forward::run(target, format, command).await,
         Command::Pull(command) => forward::pull::run(target, format, command).await,
         Command::Kubernetes(command) => kubernetes::run(target, command).await,

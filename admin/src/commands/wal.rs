@@ -30,7 +30,7 @@ pub(super) fn of_node(command: &[&str], args: &[String]) -> anyhow::Result<ExitC
 }
 
 /// Returns `CHRONOSDB_BIN`, or `chronosdb` in the folder of this binary, or `chronosdb` from the path.
-fn binary() -> anyhow::Result<PathBuf> {
+pub(super) fn binary() -> anyhow::Result<PathBuf> {
     if let Some(path) = env::var_os("CHRONOSDB_BIN") {
         return Ok(path.into());
     }

@@ -5,7 +5,7 @@ use output::{Format, dead_letter::DeadLetter, record::Content};
 use rdkafka::{Message, message::BorrowedMessage};
 use serde::Serialize;
 
-use super::{Position, States, TopicReader, dead_letter};
+use super::{Position, States, TopicReader, dead_letter, letter_at};
 use crate::commands::consume;
 
 const OPEN: &str = "open";
@@ -80,7 +80,7 @@ pub(super) fn show(
     format: Format,
     position: Position,
 ) -> anyhow::Result<()> {
-    let record = reader.get(position)?;
+    let record = letter_at(reader, position)?;
     let mut row = row(states, format, &record).with_context(|| {
         format!("the record at {position} has no __dlq.errors headers; chronosctl consume shows it")
     })?;

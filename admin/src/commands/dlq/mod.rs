@@ -4,23 +4,39 @@ mod args;
 mod list;
 mod pass;
 mod purge;
-mod reader;
 mod redrive;
 
 use std::process::ExitCode;
 
+use anyhow::Context;
 pub(super) use args::position;
 pub use args::{DlqCommand, Position, RedriveArgs};
 use output::{Format, dead_letter::DeadLetter};
 use proto::admin::v1::{self as pb, group_service_client::GroupServiceClient};
 use rdkafka::message::BorrowedMessage;
-use reader::TopicReader;
 
-use crate::{grpc, kafka::TIMEOUT, record_headers, target::Target};
+use super::topic_reader::{Isolation, TopicReader};
+use crate::{endpoint::Endpoint, grpc, kafka::TIMEOUT, record_headers, target::Target};
 
 /// Returns `None` if the record is not a dead letter.
 fn dead_letter(record: &BorrowedMessage<'_>) -> Option<DeadLetter> {
     DeadLetter::parse(record_headers::of(record)?)
+}
+
+async fn open_letters(bootstrap: &Endpoint, topic: &str) -> anyhow::Result<TopicReader> {
+    // An open transaction of a producer must not hide later dead letters.
+    TopicReader::open(bootstrap, topic, Isolation::Uncommitted).await
+}
+
+/// Returns the record at a position.
+fn letter_at(reader: &TopicReader, position: Position) -> anyhow::Result<BorrowedMessage<'_>> {
+    let (topic, found) = (
+        &reader.topic,
+        reader.get(position.partition, position.offset)?,
+    );
+    found.with_context(|| {
+        format!("{topic} has no record at {position}; see chronosctl dlq list {topic}")
+    })
 }
 
 /// Says which dead letters of a topic are redriven.
@@ -66,7 +82,7 @@ pub(super) async fn run(
             open,
             limit,
         } => {
-            let reader = TopicReader::open(&bootstrap, &topic).await?;
+            let reader = open_letters(&bootstrap, &topic).await?;
             let states = if open {
                 Some(states(target, &topic).await?)
             } else {
@@ -81,7 +97,7 @@ pub(super) async fn run(
             )?;
         }
         DlqCommand::Show { topic, position } => {
-            let reader = TopicReader::open(&bootstrap, &topic).await?;
+            let reader = open_letters(&bootstrap, &topic).await?;
             list::show(
                 &reader,
                 known_states(target, &topic).await.as_ref(),
@@ -90,7 +106,7 @@ pub(super) async fn run(
             )?;
         }
         DlqCommand::Redrive(args) => {
-            let reader = TopicReader::open(&bootstrap, &args.topic).await?;
+            let reader = open_letters(&bootstrap, &args.topic).await?;
             let states = states(target, &args.topic).await?;
             redrive::run((&reader, &states), &target.admin().await?, format, &args).await?;
         }

@@ -1,6 +1,6 @@
 //! `chronosctl dlq purge`.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, ops::Range};
 
 use anyhow::{Context, ensure};
 use kafka_protocol::messages::{
@@ -8,14 +8,16 @@ use kafka_protocol::messages::{
     delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic},
 };
 use output::Format;
+use rdkafka::Message;
 use security::acl::{Operation, Resource};
 
-use super::{States, reader};
+use super::{States, open_letters};
 use crate::{
     commands::{
         confirm,
         settings::{self, DEAD_LETTER_ENABLE},
         topic::{Trimmed, timeout_ms},
+        topic_reader::{self, TopicReader},
     },
     endpoint::Endpoint,
     wire::{self, Cluster, Code, TopicPartition},
@@ -31,7 +33,7 @@ pub(super) async fn run(
 ) -> anyhow::Result<()> {
     let mut cluster = Cluster::connect(bootstrap).await?;
     // Dead letters that arrive during the confirmation stay.
-    let ranges = reader::ranges(&mut cluster, topic).await?;
+    let ranges = topic_reader::ranges(&mut cluster, topic).await?;
     let settings = settings::read(&mut cluster, wire::TOPIC, topic).await?;
     let enable = settings
         .into_iter()
@@ -46,22 +48,24 @@ pub(super) async fn run(
             confirm::is_possible(),
             "this deletes all dead letters in {topic}; without a terminal, confirm it with --yes, or keep the open ones with --redriven"
         );
-        let count: i64 = ranges.values().map(|range| range.end - range.start).sum();
         confirm::or_stop(&format!(
-            "This deletes all dead letters of all groups in {topic}, up to {count}. Continue?"
+            "This deletes all dead letters of all groups in {topic}. Continue?"
         ))?;
     }
     let topics = BTreeSet::from([topic.to_owned()]);
+    let letters = match states {
+        Some(_) => Some(open_letters(bootstrap, topic).await?),
+        None => None,
+    };
     let (mut rows, mut failures) = (Vec::new(), Vec::new());
     for (place, leader) in cluster.leaders(Some(&topics)).await? {
         let Some(range) = ranges.get(&place.partition) else {
             continue;
         };
-        let first_open = states.and_then(|states| {
-            range
-                .clone()
-                .find(|offset| !states.is_redriven(place.partition, *offset))
-        });
+        let first_open = match states.zip(letters.as_ref()) {
+            Some((states, letters)) => first_open(states, letters, place.partition, range.clone())?,
+            None => None,
+        };
         if let Some(offset) = first_open {
             output::note(
                 format,
@@ -92,6 +96,26 @@ pub(super) async fn run(
     output::rows(format, &rows)?;
     ensure!(failures.is_empty(), "{}", failures.join("\n"));
     Ok(())
+}
+
+/// Returns the offset of the first dead letter that is not redriven. Only the log knows which offsets have one.
+fn first_open(
+    states: &States,
+    letters: &TopicReader,
+    partition: i32,
+    mut range: Range<i64>,
+) -> anyhow::Result<Option<i64>> {
+    let is_open = |offset: &i64| !states.is_redriven(partition, *offset);
+    while let Some(from) = range.find(is_open)
+        && let Some(letter) = letters.read_from(partition, from).next()
+    {
+        let offset = letter?.offset();
+        if is_open(&offset) {
+            return Ok(Some(offset).filter(|offset| *offset < range.end));
+        }
+        range.start = offset + 1;
+    }
+    Ok(None)
 }
 
 /// Deletes the records before an offset, and returns the new log start offset.

@@ -14,7 +14,7 @@ use serde::Serialize;
 use tokio::time::{Instant, sleep};
 
 use super::{
-    RedriveArgs, States, TopicReader, dead_letter,
+    RedriveArgs, States, TopicReader, dead_letter, letter_at,
     pass::{Offsets, Pass, SharePartition, SourceRecord},
 };
 use crate::{
@@ -132,7 +132,10 @@ fn collect(
     pass: &mut Pass,
 ) -> anyhow::Result<(usize, usize)> {
     let all = args.all.then(|| reader.all()).into_iter().flatten();
-    let named = args.positions.iter().map(|position| reader.get(*position));
+    let named = args
+        .positions
+        .iter()
+        .map(|position| letter_at(reader, *position));
     let (mut skipped, mut redriven) = (0, 0);
     for record in all.chain(named) {
         let record = record?;

@@ -10,6 +10,7 @@ mod describe;
 mod described;
 mod lag;
 mod list;
+pub(super) mod places;
 mod seek;
 mod setup;
 mod start_offsets;

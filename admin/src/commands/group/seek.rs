@@ -354,11 +354,7 @@ async fn apply(
     if offsets.is_empty() {
         return Ok(());
     }
-    let codes = if is_share {
-        start_offsets::set(cluster, group, &offsets).await
-    } else {
-        commit(cluster, group, &offsets).await
-    };
+    let codes = set(cluster, group, is_share, &offsets).await;
     let codes = codes.context("cannot commit")?;
     for row in rows.iter_mut().filter(|row| row.after.is_some()) {
         match codes.get(&(row.topic.clone(), row.partition)) {
@@ -368,6 +364,20 @@ async fn apply(
         }
     }
     Ok(())
+}
+
+/// Sets the offsets of a group, by topic. Returns the result of each partition.
+pub(super) async fn set(
+    cluster: &mut Cluster,
+    group: &str,
+    is_share: bool,
+    offsets: &BTreeMap<&str, Vec<(i32, i64)>>,
+) -> anyhow::Result<HashMap<(String, i32), Code>> {
+    if is_share {
+        start_offsets::set(cluster, group, offsets).await
+    } else {
+        commit(cluster, group, offsets).await
+    }
 }
 
 /// Commits the offsets of a consumer group. Returns the result of each partition.
@@ -412,7 +422,7 @@ async fn commit(
     Ok(codes)
 }
 
-fn refusal(code: Code) -> String {
+pub(super) fn refusal(code: Code) -> String {
     match code.error() {
         // A member joined after the check for members.
         Some(Kafka::UnknownMemberId | Kafka::IllegalGeneration | Kafka::RebalanceInProgress) => {

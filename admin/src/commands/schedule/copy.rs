@@ -1,42 +1,26 @@
 //! `chronosctl schedule copy`: undoes cancels, or copies the held records of another node.
 
-use std::{
-    collections::{HashMap, HashSet},
-    path::PathBuf,
-    process::ExitCode,
-    time::Duration,
-};
+use std::{collections::HashSet, path::PathBuf, process::ExitCode};
 
 use anyhow::{Context, ensure};
-use clap::{ArgGroup, Args, ValueEnum, builder::NonEmptyStringValueParser};
+use clap::{ArgGroup, Args, builder::NonEmptyStringValueParser};
 use output::Format;
-use prost::Message;
-use proto::admin::v1::{self as pb, copy_scheduled_messages_request::Source};
-use serde::Serialize;
-use tokio::time::{Instant, sleep};
-use tonic::Code;
+use proto::admin::v1 as pb;
 
 use super::{
-    client::Client,
+    copies::{Copies, Overdue, SOURCE_FAILED},
     filter::Filter,
     other_node::OtherNode,
     place::{self, schedule_id},
     progress::with_held_count,
 };
 use crate::{
+    commands::group::places::{self, Places},
     grpc,
-    time::{When, millis, now_ms, timestamp},
+    target::Target,
+    time::{When, now_ms, timestamp},
+    wire::{Cluster, EARLIEST, TopicPartition},
 };
-
-/// The limits of a request: its records and their headers, and the bytes of a key or value.
-const ENTRIES_MAX: usize = 1_000;
-const FIELD_BYTES_MAX: usize = 1 << 20;
-/// The records of a request have so many bytes at most.
-const REQUEST_BYTES_MAX: usize = 3 << 20;
-/// A call is repeated for so long, while a partition gets its next leader.
-const RETRY_FOR: Duration = Duration::from_secs(20);
-const RETRY_AFTER: Duration = Duration::from_millis(500);
-const SOURCE_FAILED: &str = "cannot read the source";
 
 /// The options of `chronosctl schedule copy`.
 #[derive(Debug, Args)]
@@ -67,14 +51,6 @@ pub struct CopyArgs {
     dry_run: bool,
 }
 
-#[derive(Clone, Copy, Debug, ValueEnum)]
-enum Overdue {
-    /// Deliver them at once
-    Deliver,
-    /// Leave them out; schedules continue with their next occurrences
-    Drop,
-}
-
 /// Returns an id for a request that cancels. It has the time, which shows whether retention may have removed the cancels.
 pub(super) fn new_request_id() -> String {
     format!(
@@ -101,37 +77,8 @@ fn time_span(text: &str) -> anyhow::Result<(i64, Option<i64>)> {
     Ok((from, to))
 }
 
-#[derive(Debug, Default, PartialEq, Serialize)]
-struct Counts {
-    copied: i64,
-    duplicate: i64,
-    key_changed: i64,
-    overdue: i64,
-    gone: i64,
-    too_old: i64,
-    invalid: i64,
-    dry_run: bool,
-}
-
-/// Sends the requests, and adds up their results.
-struct Copies {
-    client: Client,
-    filter: pb::ScheduleFilter,
-    overdue: pb::OverdueAction,
-    counts: Counts,
-    problem: Option<String>,
-    is_dry_run: bool,
-    /// The earliest time of the wanted cancels, if it is known.
-    since_ms: Option<i64>,
-    /// Whether the log of a partition begins after that time.
-    is_log_short: bool,
-    /// The number of schedule ids that the user has named.
-    named: i64,
-    /// The first failure since the last success.
-    failed_at: Option<Instant>,
-}
-
 pub(super) async fn run(
+    target: &Target,
     channel: grpc::Channel,
     format: Format,
     args: CopyArgs,
@@ -140,26 +87,11 @@ pub(super) async fn run(
     filter.partitions.sort_unstable();
     filter.partitions.dedup();
     let topic = place::topic(&channel, &filter.topic).await?;
-    let mut copies = Copies {
-        client: Client::new(channel),
-        filter,
-        overdue: match args.overdue {
-            None => pb::OverdueAction::Unspecified,
-            Some(Overdue::Deliver) => pb::OverdueAction::Deliver,
-            Some(Overdue::Drop) => pb::OverdueAction::Drop,
-        },
-        counts: Counts::default(),
-        problem: None,
-        since_ms: args
-            .request
-            .as_deref()
-            .and_then(time_of_request)
-            .max(args.cancelled.map(|(from, _)| from)),
-        is_log_short: false,
-        named: args.ids.iter().collect::<HashSet<_>>().len().try_into()?,
-        failed_at: None,
-        is_dry_run: args.dry_run,
-    };
+    let mut copies = Copies::new(channel.clone(), filter, args.overdue);
+    let request_ms = args.request.as_deref().and_then(time_of_request);
+    copies.since_ms = request_ms.max(args.cancelled.map(|(from, _)| from));
+    copies.named = args.ids.iter().collect::<HashSet<_>>().len().try_into()?;
+    copies.is_dry_run = args.dry_run;
     let cancelled = pb::CancelledRecords {
         start_time: args.cancelled.map(|(from, _)| timestamp(from)),
         end_time: args.cancelled.and_then(|(_, to)| to).map(timestamp),
@@ -188,6 +120,13 @@ pub(super) async fn run(
     let copy = Box::pin(async {
         match &source {
             Some(source) if cancelled == pb::CancelledRecords::default() => {
+                if !args.dry_run
+                    && let Err(error) = begin_groups(target, &channel, source).await
+                {
+                    output::warn(&format!(
+                        "groups that begin at the end of the topic can miss the copies; set their places with chronosctl group seek: {error:#}"
+                    ));
+                }
                 copies.copy_held(source, &topic).await
             }
             source => copies.undo(&cancelled, &topic, source.as_ref()).await,
@@ -197,241 +136,38 @@ pub(super) async fn run(
     copies.report(format, done)
 }
 
-impl Copies {
-    /// Returns the chosen partitions of a topic.
-    fn partitions(&self, topic: &pb::Topic) -> anyhow::Result<Vec<i32>> {
-        let (all, chosen) = (0..topic.partition_count, &self.filter.partitions);
-        ensure!(
-            chosen.iter().all(|index| all.contains(index)),
-            "{} has only the partitions 0 to {}",
-            topic.name,
-            all.end - 1
-        );
-        Ok(if chosen.is_empty() {
-            all.collect()
-        } else {
-            chosen.clone()
-        })
+/// Lets the share groups that read the source's topic begin at the start of this one, where they have no place. It is lost with a deleted topic.
+async fn begin_groups(
+    target: &Target,
+    channel: &grpc::Channel,
+    source: &OtherNode,
+) -> anyhow::Result<()> {
+    let topic = &source.topic.name;
+    let mut old = places::read(source.channel(), topic).await?;
+    old.retain(|_, old| old.is_share_group && !old.offsets.is_empty());
+    if old.is_empty() {
+        return Ok(());
     }
-
-    async fn undo(
-        &mut self,
-        cancelled: &pb::CancelledRecords,
-        topic: &pb::Topic,
-        source: Option<&OtherNode>,
-    ) -> anyhow::Result<()> {
-        ensure!(
-            source.is_none_or(|source| source.topic.topic_id == topic.topic_id),
-            "the source has another topic of this name; to copy its held records, name no cancels"
-        );
-        let mut result = Ok(());
-        for partition in self.partitions(topic)? {
-            let source = source.filter(|source| partition < source.topic.partition_count);
-            let undone = self.undo_in(partition, cancelled, source).await;
-            // Retention may be about to remove the records of the other partitions.
-            result = result.and(undone.with_context(|| format!("partition {partition}")));
-        }
-        result
+    let mut cluster = Cluster::connect(&target.bootstrap().await?).await?;
+    for (id, now) in places::read(channel, topic).await? {
+        let missing = old.get(&id).into_iter().flat_map(|old| old.offsets.keys());
+        let missing = missing.filter(|partition| !now.offsets.contains_key(partition));
+        let asked = missing
+            .map(|&partition| {
+                (
+                    TopicPartition {
+                        topic: topic.clone(),
+                        partition,
+                    },
+                    EARLIEST,
+                )
+            })
+            .collect::<Vec<_>>();
+        let starts = cluster.offsets(&asked).await?.into_iter();
+        let offsets = starts
+            .filter_map(|(place, start)| Some((place.partition, start.ok()?)))
+            .collect();
+        places::set(&mut cluster, &id, topic, &Places { offsets, ..now }).await?;
     }
-
-    /// Takes the records from the log, and those that it lacks from the source.
-    async fn undo_in(
-        &mut self,
-        partition: i32,
-        cancelled: &pb::CancelledRecords,
-        source: Option<&OtherNode>,
-    ) -> anyhow::Result<()> {
-        self.filter.partitions = vec![partition];
-        let (mut next, mut removed) = (Some(0), HashMap::new());
-        while let Some(from_schedule_id) = next {
-            let done = self
-                .send(Source::Cancelled(pb::CancelledRecords {
-                    from_schedule_id,
-                    ..cancelled.clone()
-                }))
-                .await?;
-            next = done.next_schedule_id;
-            removed.extend(done.removed);
-        }
-        let Some(source) = source.filter(|_| !removed.is_empty()) else {
-            return Ok(());
-        };
-        // A record can have another time there.
-        let mut pages = source.list(source.all_of(partition));
-        while let Some(mut page) = pages.next().await.context(SOURCE_FAILED)? {
-            page.retain(|record| {
-                removed
-                    .remove(&record.schedule_id)
-                    .inspect(|is_gone| self.counts.gone -= i64::from(*is_gone))
-                    .is_some()
-            });
-            for records in self.requests(page) {
-                let originals = Some(source.with_topic(records));
-                self.send(Source::Cancelled(pb::CancelledRecords {
-                    originals,
-                    ..cancelled.clone()
-                }))
-                .await?;
-            }
-        }
-        Ok(())
-    }
-
-    async fn copy_held(&mut self, source: &OtherNode, target: &pb::Topic) -> anyhow::Result<()> {
-        let (count, own) = (source.topic.partition_count, target.partition_count);
-        ensure!(
-            count == own,
-            "the topic has {count} partitions on the source and {own} here, so keys belong to other partitions; add partitions to the smaller one"
-        );
-        for partition in self.partitions(target)? {
-            self.filter.partitions = vec![partition];
-            let copied = source.copied_to(self.client.clone(), partition).await?;
-            let log_end_offset = source.log_end(partition).await.context(SOURCE_FAILED)?;
-            let mut pages = source.list(self.filter.clone());
-            while let Some(mut page) = pages.next().await.context(SOURCE_FAILED)? {
-                let duplicates = page
-                    .extract_if(.., |record| copied.contains(&record.schedule_id))
-                    .count();
-                self.counts.duplicate += i64::try_from(duplicates)?;
-                for records in self.requests(page) {
-                    let held = pb::HeldRecords {
-                        log_end_offset,
-                        ..source.with_topic(records)
-                    };
-                    self.send(Source::Held(held)).await?;
-                }
-            }
-        }
-        Ok(())
-    }
-
-    /// Divides a page into the records of requests. Counts those that no request can have.
-    fn requests(&mut self, page: Vec<pb::ScheduledMessage>) -> Vec<Vec<pb::ScheduledMessage>> {
-        let (mut requests, mut records, mut bytes, mut headers) = (Vec::new(), Vec::new(), 0, 0);
-        for record in page {
-            let len = record.encoded_len();
-            if record.create_time.is_none() {
-                self.counts.gone += 1;
-            } else if record.value.is_none() && record.value_bytes > 0
-                || len > REQUEST_BYTES_MAX
-                || has_large_field(&record)
-            {
-                self.counts.invalid += 1;
-                self.problem.get_or_insert_with(|| {
-                    format!("{} is too large for the admin API", record.name)
-                });
-            } else {
-                if bytes + len > REQUEST_BYTES_MAX || headers + record.headers.len() > ENTRIES_MAX {
-                    requests.push(std::mem::take(&mut records));
-                    (bytes, headers) = (0, 0);
-                }
-                bytes += len;
-                headers += record.headers.len();
-                records.push(record);
-            }
-        }
-        requests.push(records);
-        requests
-    }
-
-    async fn send(&mut self, source: Source) -> anyhow::Result<pb::CopyScheduledMessagesResponse> {
-        let request = pb::CopyScheduledMessagesRequest {
-            filter: Some(self.filter.clone()),
-            source: Some(source),
-            overdue: self.overdue.into(),
-            dry_run: self.is_dry_run,
-        };
-        let done = loop {
-            match self.client.copy_scheduled_messages(request.clone()).await {
-                Err(status)
-                    if status.code() == Code::Unavailable
-                        && self.failed_at.get_or_insert_with(Instant::now).elapsed()
-                            < RETRY_FOR =>
-                {
-                    sleep(RETRY_AFTER).await;
-                }
-                done => break done.map_err(grpc::to_error)?.into_inner(),
-            }
-        };
-        self.failed_at = None;
-        self.is_log_short |= self
-            .since_ms
-            .is_some_and(|since| since < millis(done.log_start_time.as_ref()));
-        let counts = &mut self.counts;
-        counts.copied += done.copied;
-        counts.duplicate += done.duplicate;
-        counts.key_changed += done.key_changed;
-        counts.overdue += done.overdue;
-        counts.gone += done.gone;
-        counts.too_old += done.too_old;
-        counts.invalid += done.invalid;
-        if done.invalid > 0 {
-            self.problem.get_or_insert_with(|| done.problem.clone());
-        }
-        Ok(done)
-    }
-
-    fn report(self, format: Format, done: anyhow::Result<()>) -> anyhow::Result<ExitCode> {
-        let is_empty = self.counts == Counts::default();
-        let counts = Counts {
-            dry_run: self.is_dry_run,
-            ..self.counts
-        };
-        if done.is_ok() || !is_empty {
-            output::rows(format, std::slice::from_ref(&counts))?;
-        }
-        done?;
-        let invalid = format!(
-            "the topic does not accept some records, for example: {}",
-            self.problem.unwrap_or_default()
-        );
-        let found = counts.copied
-            + counts.duplicate
-            + counts.key_changed
-            + counts.overdue
-            + counts.gone
-            + counts.too_old;
-        let problems = [
-            (
-                self.is_log_short,
-                "retention has removed a part of the log from that time, so more records may be gone than are counted",
-            ),
-            (
-                found < self.named,
-                "the log has no matching cancel for some of the schedule ids",
-            ),
-            (
-                is_empty,
-                "no record matches; check the topic and the options",
-            ),
-            (
-                counts.overdue > 0 && self.overdue == pb::OverdueAction::Unspecified,
-                "overdue records are left out; repeat the command with --overdue deliver or --overdue drop",
-            ),
-            (
-                counts.gone > 0,
-                "some records are gone: retention, compaction or damage has removed them, or the history of their schedule keys; for removed records, --source can name a restore that holds them",
-            ),
-            (
-                counts.too_old > 0,
-                "some cancels are older than chronos.dedup.window.ms; if they were never undone, raise it and repeat the command",
-            ),
-            (counts.invalid > 0, invalid.as_str()),
-        ];
-        let mut code = ExitCode::SUCCESS;
-        for (_, text) in problems.into_iter().filter(|(is_there, _)| *is_there) {
-            output::warn(text);
-            code = ExitCode::FAILURE;
-        }
-        Ok(code)
-    }
-}
-
-fn has_large_field(record: &pb::ScheduledMessage) -> bool {
-    let values = record.headers.iter().map(|header| &header.value);
-    record.headers.len() > ENTRIES_MAX
-        || values
-            .chain([&record.key, &record.value])
-            .flatten()
-            .any(|bytes| bytes.len() > FIELD_BYTES_MAX)
+    Ok(())
 }

@@ -4,6 +4,7 @@ mod args;
 mod by_key;
 mod cancel;
 mod client;
+mod copies;
 mod copy;
 mod filter;
 mod get;
@@ -22,18 +23,22 @@ use std::{process::ExitCode, time::Duration};
 
 use output::Format;
 
-pub(super) use self::repeat::Repeat;
 use self::{args::KeyChoice, by_key::Change, cancel::Records, client::Client};
 pub use self::{args::ScheduleCommand, filter::Filter, place::RecordChoice};
-use crate::{endpoint::Endpoint, grpc};
+pub(super) use self::{
+    copies::{Copies, Overdue},
+    other_node::OtherNode,
+    repeat::Repeat,
+};
+use crate::{grpc, target::Target};
 
 /// The longest time for a call.
 const TIMEOUT: Duration = Duration::from_mins(2);
 /// The time of a call that goes through all held records has no limit in practice. Pings notice if its node is lost.
-const BULK_TIMEOUT: Duration = Duration::from_hours(7 * 24);
+pub(super) const BULK_TIMEOUT: Duration = Duration::from_hours(7 * 24);
 
 pub(super) async fn run(
-    admin: &Endpoint,
+    target: &Target,
     format: Format,
     command: ScheduleCommand,
 ) -> anyhow::Result<ExitCode> {
@@ -48,7 +53,7 @@ pub(super) async fn run(
         } if ids.is_empty() => Some(BULK_TIMEOUT),
         _ => Some(TIMEOUT),
     };
-    let channel = grpc::connect(admin, timeout).await?;
+    let channel = grpc::connect(&target.admin().await?, timeout).await?;
     let client = Client::new(channel.clone()).max_decoding_message_size(16 << 20);
     match command {
         ScheduleCommand::List {
@@ -102,7 +107,7 @@ pub(super) async fn run(
             };
             cancel::run(client, &channel, format, (filter, records), dry_run).await
         }
-        ScheduleCommand::Copy(args) => Box::pin(copy::run(channel, format, args)).await,
+        ScheduleCommand::Copy(args) => Box::pin(copy::run(target, channel, format, args)).await,
         ScheduleCommand::Reschedule {
             place,
             to,

@@ -14,14 +14,14 @@ use crate::{
 };
 
 /// A topic on another node.
-pub(super) struct OtherNode {
+pub(in crate::commands) struct OtherNode {
     client: Client,
     channel: grpc::Channel,
-    pub(super) topic: pb::Topic,
+    pub(in crate::commands) topic: pb::Topic,
 }
 
 impl OtherNode {
-    pub(super) async fn connect(
+    pub(in crate::commands) async fn connect(
         address: &str,
         command_config: Option<PathBuf>,
         topic: &str,
@@ -44,6 +44,10 @@ impl OtherNode {
             client: Client::new(channel.clone()),
             channel,
         })
+    }
+
+    pub(in crate::commands) fn channel(&self) -> &grpc::Channel {
+        &self.channel
     }
 
     pub(super) fn all_of(&self, partition: i32) -> pb::ScheduleFilter {

@@ -88,7 +88,7 @@ admin/src/commands/schedule/by_key.rs: due due_ms? due_in
 admin/src/commands/schedule/cancel.rs: schedule_id result delivered_offset
 admin/src/commands/schedule/cancel.rs: result records
 admin/src/commands/schedule/cancel.rs: matched cancelled dry_run
-admin/src/commands/schedule/copy.rs: copied duplicate key_changed overdue gone too_old invalid dry_run
+admin/src/commands/schedule/copies.rs: copied duplicate key_changed overdue gone too_old invalid dry_run
 admin/src/commands/schedule/get.rs: name due due_ms due_in created key value headers key_base64? value_base64? headers_base64?
 admin/src/commands/schedule/list.rs: partition schedule_id due due_ms? due_in key value_bytes value key_base64? value_base64? recurring? set_aside?
 admin/src/commands/schedule/reschedule.rs: name due due_in
@@ -101,6 +101,7 @@ admin/src/commands/topic/change.rs: partition offset time timestamp_ms
 admin/src/commands/topic/mod.rs: topic partitions
 admin/src/commands/topic/mod.rs: partition leader replicas isr start_offset end_offset offline?
 admin/src/commands/topic/mod.rs: topic partitions settings
+admin/src/commands/topic/restore/mod.rs: topic delivered held groups
 admin/src/commands/txn/abort.rs: topic partition producer_id producer_epoch coordinator_epoch aborted error
 admin/src/commands/txn/describe.rs: transactional_id coordinator producer_id producer_epoch state timeout_ms started started_ms open_for partitions
 admin/src/commands/txn/find_hanging.rs: topic partition producer_id producer_epoch coordinator_epoch start_offset last_written last_written_ms silent_for
@@ -119,7 +120,7 @@ admin/src/forward/ledger.rs: offset timestamp
 admin/src/forward/progress.rs: worker
 admin/src/contexts.rs: current contexts
 admin/src/contexts.rs: bootstrap admin command_config
-broker/src/cli/backup.rs: generation first_point last_point complete_points bytes problem
+broker/src/cli/backup.rs: generation first_point last_point complete_points partial_until bytes problem
 broker/src/cli/wal/dump.rs: segment position kind base_offset last_offset bytes records codec leader_epoch producer_id producer_epoch base_sequence max_timestamp entries?
 broker/src/cli/wal/dump.rs: offset due? action? timestamp? key? value? headers? key_base64? value_base64?
 broker/src/cli/wal/verify.rs: partition ok segments frames held_records bytes next_offset damage

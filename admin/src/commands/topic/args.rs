@@ -2,7 +2,7 @@
 
 use clap::Subcommand;
 
-use super::change::TopicChange;
+use super::{change::TopicChange, restore::RestoreArgs};
 use crate::key_value::key_value;
 
 /// A command about topics.
@@ -42,6 +42,8 @@ pub enum TopicCommand {
         #[arg(long)]
         dry_run: bool,
     },
+    /// Bring a deleted topic back from the backup, with its settings, its records and the places of its groups; needs chronosdb
+    Restore(RestoreArgs),
     /// Commands that use the admin API
     #[command(flatten)]
     Change(TopicChange),

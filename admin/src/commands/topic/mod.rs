@@ -3,11 +3,13 @@
 mod args;
 mod change;
 mod lifecycle;
+mod restore;
 
 pub use args::TopicCommand;
 pub use change::TopicChange;
 pub(super) use change::Trimmed;
 pub(super) use lifecycle::{create_topic, timeout_ms};
+pub use restore::RestoreArgs as TopicRestoreArgs;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -65,6 +67,7 @@ pub(super) async fn run(
             }
             lifecycle::delete(&target.bootstrap().await?, format, &names).await
         }
+        TopicCommand::Restore(args) => Box::pin(restore::run(target, format, args)).await,
         TopicCommand::Change(command) => change::run(&target.admin().await?, format, command).await,
     }
 }

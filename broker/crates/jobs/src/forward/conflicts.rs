@@ -2,7 +2,7 @@
 
 use settings::ForwardOptions;
 
-use super::topics::matches_any;
+use common::topic_patterns::matches_any;
 
 type Job<'a> = (&'a str, &'a ForwardOptions);
 

@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use common::topic_patterns::matches_any;
 use futures::future::join_all;
 use metadata::{ForwardCommand, ForwardJob, Image};
 use serde::Deserialize;
@@ -12,7 +13,7 @@ use settings::ForwardOptions;
 use tokio::time::timeout;
 use tracing::{error, info, warn};
 
-use super::{ForwardJobs, topics::matches_any};
+use super::ForwardJobs;
 
 /// The interval at which the settings are compared. Clients can change settings, too, and nothing reports that.
 const INTERVAL: Duration = Duration::from_secs(2);

@@ -21,17 +21,17 @@ mod requests;
 mod stalls;
 mod status;
 mod supervisor;
-mod topics;
 mod unforwarded;
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
+use common::topic_patterns::matches_any;
 use parking_lot::Mutex;
 use scheduler::Clock;
 use storage::log::NeededRecords;
 use thiserror::Error;
 
-use self::{progress::Live, stalls::Stalls, status::PartitionProblems, topics::matches_any};
+use self::{progress::Live, stalls::Stalls, status::PartitionProblems};
 pub use self::{
     progress::{PartitionReport, Report, Worker},
     status::{JobStatus, PartitionStatus},

@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
+use common::topic_patterns::matches_any;
 use metadata::{ForwardJob, Image, JobRequest, JobSummary};
 use partition::{Partition, Registry, Slot};
 use proto::admin::v1::PullStatus;
@@ -10,7 +11,6 @@ use storage::units::{Offset, PartitionKey, TimestampMs, TopicId};
 use super::{
     Worker,
     progress::{Live, next_in},
-    topics::matches_any,
     unforwarded::{self, Unforwarded},
 };
 

@@ -1,4 +1,4 @@
-//! Reads the records that a dead-letter topic has when a command starts.
+//! Reads the records that a topic has when a command starts.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -10,7 +10,6 @@ use anyhow::{Context, anyhow, bail, ensure};
 use output::escape;
 use rdkafka::{Message, Offset, error::KafkaError, message::BorrowedMessage};
 
-use super::Position;
 use crate::{
     commands::consume::is_passing,
     endpoint::Endpoint,
@@ -48,22 +47,38 @@ pub(super) async fn ranges(
     Ok(ranges)
 }
 
+/// The records of transactions that a reader returns.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Isolation {
+    /// Only committed ones. An open transaction hides all later records.
+    Committed,
+    /// All of them.
+    Uncommitted,
+}
+
 /// Reads one partition at a time, and ignores records that are appended after [`Self::open`].
 pub(super) struct TopicReader {
     consumer: Reader,
-    topic: String,
+    pub(super) topic: String,
     ranges: BTreeMap<i32, Range<i64>>,
 }
 
 impl TopicReader {
-    pub(super) async fn open(bootstrap: &Endpoint, topic: &str) -> anyhow::Result<Self> {
+    pub(super) async fn open(
+        bootstrap: &Endpoint,
+        topic: &str,
+        isolation: Isolation,
+    ) -> anyhow::Result<Self> {
         let ranges = ranges(&mut Cluster::connect(bootstrap).await?, topic).await?;
         let mut config = kafka::reader_config(bootstrap);
+        let level = match isolation {
+            Isolation::Committed => "read_committed",
+            Isolation::Uncommitted => "read_uncommitted",
+        };
         config
             // Retention can delete records during the read.
             .set("auto.offset.reset", "earliest")
-            // An open transaction of a producer must not hide later dead letters.
-            .set("isolation.level", "read_uncommitted")
+            .set("isolation.level", level)
             // A fetch that waits at the end of a partition delays the next partition.
             .set("fetch.wait.max.ms", "10");
         Ok(Self {
@@ -79,16 +94,35 @@ impl TopicReader {
         ranges.flat_map(|(partition, range)| self.read(*partition, range.clone()))
     }
 
-    /// Returns the record at a position.
-    pub(super) fn get(&self, position: Position) -> anyhow::Result<BorrowedMessage<'_>> {
-        let (Position { partition, offset }, topic) = (position, &self.topic);
-        self.ranges
+    pub(super) fn is_empty(&self) -> bool {
+        self.ranges.is_empty()
+    }
+
+    /// Returns the record at an offset, if there is one.
+    pub(super) fn get(
+        &self,
+        partition: i32,
+        offset: i64,
+    ) -> anyhow::Result<Option<BorrowedMessage<'_>>> {
+        let next = self.read_from(partition, offset).next().transpose()?;
+        Ok(next.filter(|record| record.offset() == offset))
+    }
+
+    /// Returns the records of a partition from an offset on.
+    pub(super) fn read_from(
+        &self,
+        partition: i32,
+        from: i64,
+    ) -> impl Iterator<Item = anyhow::Result<BorrowedMessage<'_>>> {
+        let range = self
+            .ranges
             .get(&partition)
-            .filter(|range| range.contains(&offset))
-            .and_then(|_| self.read(partition, offset..offset + 1).next())
-            .with_context(|| {
-                format!("{topic} has no record at {position}; see chronosctl dlq list {topic}")
-            })?
+            .map(|range| range.start.max(from)..range.end);
+        let range = range.filter(|range| !range.is_empty());
+        range
+            .into_iter()
+            .flat_map(move |range| self.read(partition, range))
+            .fuse()
     }
 
     fn read(
@@ -111,7 +145,7 @@ impl TopicReader {
                     range.start = record.offset() + 1;
                     return Ok(Some(record));
                 }
-                Some(Ok(_) | Err(KafkaError::PartitionEOF(_))) => break,
+                Some(Ok(_) | Err(KafkaError::PartitionEOF(_))) => range.start = range.end,
                 Some(Err(error)) if is_passing(&error) => {}
                 Some(Err(error)) => return Err(kafka::read_failed(&self.topic, error)),
             }

@@ -1,7 +1,7 @@
 //! Matches topic names with the names and patterns of a forward job.
 
 /// Returns whether one of the patterns matches a name. `*` stands for any text.
-pub(super) fn matches_any(patterns: &[String], name: &str) -> bool {
+pub fn matches_any(patterns: &[String], name: &str) -> bool {
     patterns.iter().any(|pattern| matches(pattern, name))
 }
 

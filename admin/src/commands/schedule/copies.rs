@@ -1,0 +1,400 @@
+//! Sends the requests of `CopyScheduledMessages`, and adds up their results.
+
+use std::{collections::HashMap, process::ExitCode, time::Duration};
+
+use anyhow::{Context, ensure};
+use clap::ValueEnum;
+use output::Format;
+use prost::Message;
+use proto::admin::v1::{self as pb, copy_scheduled_messages_request::Source};
+use serde::Serialize;
+use tokio::time::{Instant, sleep};
+use tonic::Code;
+
+use super::{client::Client, other_node::OtherNode};
+use crate::{grpc, time::millis};
+
+/// The limits of a request: its records and their headers, and the bytes of a key or value.
+const ENTRIES_MAX: usize = 1_000;
+const FIELD_BYTES_MAX: usize = 1 << 20;
+/// The records of a request have so many bytes at most.
+const REQUEST_BYTES_MAX: usize = 3 << 20;
+/// A call is repeated for so long, while a partition gets its next leader.
+const RETRY_FOR: Duration = Duration::from_secs(20);
+const RETRY_AFTER: Duration = Duration::from_millis(500);
+/// The node keeps the cancels of so many pages in memory, so their removed records are taken from one listing of the source.
+const PAGES_PER_LISTING: usize = 10;
+pub(super) const SOURCE_FAILED: &str = "cannot read the source";
+
+/// The treatment of held records whose time has passed.
+#[derive(Clone, Copy, Debug, ValueEnum)]
+pub(in crate::commands) enum Overdue {
+    /// Deliver them at once
+    Deliver,
+    /// Leave them out; schedules continue with their next occurrences
+    Drop,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize)]
+struct Counts {
+    copied: i64,
+    duplicate: i64,
+    key_changed: i64,
+    overdue: i64,
+    gone: i64,
+    too_old: i64,
+    invalid: i64,
+    dry_run: bool,
+}
+
+/// The copies of one command.
+pub(in crate::commands) struct Copies {
+    pub(super) client: Client,
+    pub(super) filter: pb::ScheduleFilter,
+    overdue: pb::OverdueAction,
+    counts: Counts,
+    problem: Option<String>,
+    pub(super) is_dry_run: bool,
+    /// The earliest time of the wanted cancels, if it is known.
+    pub(super) since_ms: Option<i64>,
+    /// Whether the log of a partition begins after that time.
+    is_log_short: bool,
+    /// The number of schedule ids that the user has named.
+    pub(super) named: i64,
+    /// The first failure since the last success.
+    failed_at: Option<Instant>,
+}
+
+impl Copies {
+    pub(super) fn new(
+        channel: grpc::Channel,
+        filter: pb::ScheduleFilter,
+        overdue: Option<Overdue>,
+    ) -> Self {
+        Self {
+            client: Client::new(channel),
+            filter,
+            overdue: match overdue {
+                None => pb::OverdueAction::Unspecified,
+                Some(Overdue::Deliver) => pb::OverdueAction::Deliver,
+                Some(Overdue::Drop) => pb::OverdueAction::Drop,
+            },
+            counts: Counts::default(),
+            problem: None,
+            is_dry_run: false,
+            since_ms: None,
+            is_log_short: false,
+            named: 0,
+            failed_at: None,
+        }
+    }
+
+    /// Prepares copies of all records of a topic.
+    pub(in crate::commands) fn of_topic(
+        channel: grpc::Channel,
+        topic: &str,
+        overdue: Overdue,
+    ) -> Self {
+        let filter = pb::ScheduleFilter {
+            topic: topic.into(),
+            ..pb::ScheduleFilter::default()
+        };
+        Self::new(channel, filter, Some(overdue))
+    }
+
+    pub(in crate::commands) fn copied(&self) -> i64 {
+        self.counts.copied
+    }
+
+    /// Lets each partition leave the offsets of the source unused, so that no new record gets an old schedule id.
+    pub(in crate::commands) async fn skip_offsets(
+        &mut self,
+        source: &OtherNode,
+    ) -> anyhow::Result<()> {
+        for partition in 0..source.topic.partition_count {
+            self.filter.partitions = vec![partition];
+            let held = pb::HeldRecords {
+                log_end_offset: source.log_end(partition).await.context(SOURCE_FAILED)?,
+                ..source.with_topic(Vec::new())
+            };
+            self.send(Source::Held(held)).await?;
+        }
+        self.filter.partitions.clear();
+        Ok(())
+    }
+
+    /// Returns the chosen partitions of a topic.
+    pub(super) fn partitions(&self, topic: &pb::Topic) -> anyhow::Result<Vec<i32>> {
+        let (all, chosen) = (0..topic.partition_count, &self.filter.partitions);
+        ensure!(
+            chosen.iter().all(|index| all.contains(index)),
+            "{} has only the partitions 0 to {}",
+            topic.name,
+            all.end - 1
+        );
+        Ok(if chosen.is_empty() {
+            all.collect()
+        } else {
+            chosen.clone()
+        })
+    }
+
+    pub(super) async fn undo(
+        &mut self,
+        cancelled: &pb::CancelledRecords,
+        topic: &pb::Topic,
+        source: Option<&OtherNode>,
+    ) -> anyhow::Result<()> {
+        ensure!(
+            source.is_none_or(|source| source.topic.topic_id == topic.topic_id),
+            "the source has another topic of this name; to copy its held records, name no cancels"
+        );
+        let mut result = Ok(());
+        for partition in self.partitions(topic)? {
+            let source = source.filter(|source| partition < source.topic.partition_count);
+            let undone = self.undo_in(partition, cancelled, source).await;
+            // Retention may be about to remove the records of the other partitions.
+            result = result.and(undone.with_context(|| format!("partition {partition}")));
+        }
+        result
+    }
+
+    /// Takes the records from the log, and those that it lacks from the source.
+    async fn undo_in(
+        &mut self,
+        partition: i32,
+        cancelled: &pb::CancelledRecords,
+        source: Option<&OtherNode>,
+    ) -> anyhow::Result<()> {
+        self.filter.partitions = vec![partition];
+        let mut next = Some(0);
+        while let Some(first_id) = next {
+            let mut removed = HashMap::new();
+            for _ in 0..PAGES_PER_LISTING {
+                let Some(from_schedule_id) = next else { break };
+                let page = pb::CancelledRecords {
+                    from_schedule_id,
+                    ..cancelled.clone()
+                };
+                let done = self.send(Source::Cancelled(page)).await?;
+                next = done.next_schedule_id;
+                removed.extend(done.removed);
+            }
+            if let Some(source) = source.filter(|_| !removed.is_empty()) {
+                let cancelled = pb::CancelledRecords {
+                    from_schedule_id: first_id,
+                    ..cancelled.clone()
+                };
+                self.undo_removed(partition, &cancelled, source, removed)
+                    .await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Takes the records with these schedule ids from the source. `removed` says whether each is counted as gone.
+    async fn undo_removed(
+        &mut self,
+        partition: i32,
+        cancelled: &pb::CancelledRecords,
+        source: &OtherNode,
+        mut removed: HashMap<i64, bool>,
+    ) -> anyhow::Result<()> {
+        // A record can have another time there.
+        let mut pages = source.list(source.all_of(partition));
+        while let Some(mut page) = pages.next().await.context(SOURCE_FAILED)? {
+            page.retain(|record| {
+                removed
+                    .remove(&record.schedule_id)
+                    .inspect(|is_gone| self.counts.gone -= i64::from(*is_gone))
+                    .is_some()
+            });
+            for records in self
+                .requests(page)
+                .into_iter()
+                .filter(|records| !records.is_empty())
+            {
+                let originals = Some(source.with_topic(records));
+                self.send(Source::Cancelled(pb::CancelledRecords {
+                    originals,
+                    ..cancelled.clone()
+                }))
+                .await?;
+            }
+        }
+        Ok(())
+    }
+
+    pub(in crate::commands) async fn copy_held(
+        &mut self,
+        source: &OtherNode,
+        target: &pb::Topic,
+    ) -> anyhow::Result<()> {
+        let (count, own) = (source.topic.partition_count, target.partition_count);
+        ensure!(
+            count == own,
+            "the topic has {count} partitions on the source and {own} here, so keys belong to other partitions; add partitions to the smaller one"
+        );
+        for partition in self.partitions(target)? {
+            self.filter.partitions = vec![partition];
+            let copied = source.copied_to(self.client.clone(), partition).await?;
+            let log_end_offset = source.log_end(partition).await.context(SOURCE_FAILED)?;
+            let mut pages = source.list(self.filter.clone());
+            while let Some(mut page) = pages.next().await.context(SOURCE_FAILED)? {
+                let duplicates = page
+                    .extract_if(.., |record| copied.contains(&record.schedule_id))
+                    .count();
+                self.counts.duplicate += i64::try_from(duplicates)?;
+                for records in self.requests(page) {
+                    let held = pb::HeldRecords {
+                        log_end_offset,
+                        ..source.with_topic(records)
+                    };
+                    self.send(Source::Held(held)).await?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Divides a page into the records of requests. Counts those that no request can have.
+    fn requests(&mut self, page: Vec<pb::ScheduledMessage>) -> Vec<Vec<pb::ScheduledMessage>> {
+        let (mut requests, mut records, mut bytes, mut headers) = (Vec::new(), Vec::new(), 0, 0);
+        for record in page {
+            let len = record.encoded_len();
+            if record.create_time.is_none() {
+                self.counts.gone += 1;
+            } else if record.value.is_none() && record.value_bytes > 0
+                || len > REQUEST_BYTES_MAX
+                || has_large_field(&record)
+            {
+                self.counts.invalid += 1;
+                self.problem.get_or_insert_with(|| {
+                    format!("{} is too large for the admin API", record.name)
+                });
+            } else {
+                if bytes + len > REQUEST_BYTES_MAX || headers + record.headers.len() > ENTRIES_MAX {
+                    requests.push(std::mem::take(&mut records));
+                    (bytes, headers) = (0, 0);
+                }
+                bytes += len;
+                headers += record.headers.len();
+                records.push(record);
+            }
+        }
+        requests.push(records);
+        requests
+    }
+
+    async fn send(&mut self, source: Source) -> anyhow::Result<pb::CopyScheduledMessagesResponse> {
+        let request = pb::CopyScheduledMessagesRequest {
+            filter: Some(self.filter.clone()),
+            source: Some(source),
+            overdue: self.overdue.into(),
+            dry_run: self.is_dry_run,
+        };
+        let done = loop {
+            match self.client.copy_scheduled_messages(request.clone()).await {
+                Err(status)
+                    if status.code() == Code::Unavailable
+                        && self.failed_at.get_or_insert_with(Instant::now).elapsed()
+                            < RETRY_FOR =>
+                {
+                    sleep(RETRY_AFTER).await;
+                }
+                done => break done.map_err(grpc::to_error)?.into_inner(),
+            }
+        };
+        self.failed_at = None;
+        self.is_log_short |= self
+            .since_ms
+            .is_some_and(|since| since < millis(done.log_start_time.as_ref()));
+        let counts = &mut self.counts;
+        counts.copied += done.copied;
+        counts.duplicate += done.duplicate;
+        counts.key_changed += done.key_changed;
+        counts.overdue += done.overdue;
+        counts.gone += done.gone;
+        counts.too_old += done.too_old;
+        counts.invalid += done.invalid;
+        if done.invalid > 0 {
+            self.problem.get_or_insert_with(|| done.problem.clone());
+        }
+        Ok(done)
+    }
+
+    pub(super) fn report(
+        self,
+        format: Format,
+        done: anyhow::Result<()>,
+    ) -> anyhow::Result<ExitCode> {
+        let is_empty = self.counts == Counts::default();
+        let counts = Counts {
+            dry_run: self.is_dry_run,
+            ..self.counts.clone()
+        };
+        if done.is_ok() || !is_empty {
+            output::rows(format, std::slice::from_ref(&counts))?;
+        }
+        done?;
+        let code = self.warn_of_left_out();
+        if is_empty {
+            output::warn("no record matches; check the topic and the options");
+            return Ok(ExitCode::FAILURE);
+        }
+        Ok(code)
+    }
+
+    /// Prints why records are left out, and fails if there are such records.
+    pub(in crate::commands) fn warn_of_left_out(self) -> ExitCode {
+        let counts = self.counts;
+        let invalid = format!(
+            "the topic does not accept some records, for example: {}",
+            self.problem.unwrap_or_default()
+        );
+        let found = counts.copied
+            + counts.duplicate
+            + counts.key_changed
+            + counts.overdue
+            + counts.gone
+            + counts.too_old;
+        let problems = [
+            (
+                self.is_log_short,
+                "retention has removed a part of the log from that time, so more records may be gone than are counted",
+            ),
+            (
+                found < self.named,
+                "the log has no matching cancel for some of the schedule ids",
+            ),
+            (
+                counts.overdue > 0 && self.overdue == pb::OverdueAction::Unspecified,
+                "overdue records are left out; repeat the command with --overdue deliver or --overdue drop",
+            ),
+            (
+                counts.gone > 0,
+                "some records are gone: retention, compaction or damage has removed them, or the history of their schedule keys; for removed records, --source can name a restore that holds them",
+            ),
+            (
+                counts.too_old > 0,
+                "some cancels are older than chronos.dedup.window.ms; if they were never undone, raise it and repeat the command",
+            ),
+            (counts.invalid > 0, invalid.as_str()),
+        ];
+        let mut code = ExitCode::SUCCESS;
+        for (_, text) in problems.into_iter().filter(|(is_there, _)| *is_there) {
+            output::warn(text);
+            code = ExitCode::FAILURE;
+        }
+        code
+    }
+}
+
+fn has_large_field(record: &pb::ScheduledMessage) -> bool {
+    let values = record.headers.iter().map(|header| &header.value);
+    record.headers.len() > ENTRIES_MAX
+        || values
+            .chain([&record.key, &record.value])
+            .flatten()
+            .any(|bytes| bytes.len() > FIELD_BYTES_MAX)
+}

@@ -1,0 +1,122 @@
+"""`chronosctl topic restore` brings a deleted topic back."""
+
+from __future__ import annotations
+
+import subprocess
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from backups.steps import SMALL, back_up, ctl, folder_settings, new_node, restored, values
+from harness.clients import consumer, create_topic, header, read_all, send_all
+from harness.cluster import Cluster
+from harness.environment import chronosctl
+from harness.node import Node
+from harness.waiting import WAIT_S, now_ms, wait_until
+from held_records.test_copies import AFTER, ID, KEY, LATER, copy, held, run, send
+
+
+def restore(node: Node, scratch: Path, *options: str) -> dict[str, Any]:
+    (work := scratch / "work").mkdir(exist_ok=True)
+    [row] = ctl(node, "topic", "restore", "t", "--work-dir", work, *options)
+    assert not list(work.iterdir())
+    return row
+
+
+def refusal(node: Node, *options: str) -> str:
+    done = node.ctl("topic", "restore", "t", *options)
+    assert done.returncode == 1, done.stdout
+    return done.stderr
+
+
+def work(node: Node, count: int) -> list[str]:
+    return node.ctl("work", "t", "-g", "queue", "--count", str(count), "--", "sh", "-c", "cat; echo").stdout.split()
+
+
+def left_for(node: Node, group: str) -> list[str]:
+    """Returns the values of partition 0 that a consumer group has not read."""
+    [place] = [row["committed"] for row in ctl(node, "group", "describe", group) if row["partition"] == 0]
+    return [record.value().decode() for record in read_all(node.kafka, "t").values() if record.offset() >= place]
+
+
+def own_settings(node: Node) -> dict[str, Any]:
+    return ctl(node, "topic", "delete", "t", "--dry-run")[0]["own_settings"]
+
+
+@pytest.mark.slow
+def test_a_topic_returns_with_its_settings_records_and_groups(scratch: Path) -> None:
+    with Cluster(scratch, [*SMALL, *folder_settings(scratch)]) as cluster:
+        cluster.formed()
+        node = cluster.nodes[1]
+        create_topic(node.kafka, "t", 2, {"retention.ms": "-1", "message.timestamp.type": "LogAppendTime", "chronos.copied.headers": "obey"})
+        ctl(node, "group", "setup", "queue", "--topic", "t")
+        send(node, "t", {"done": {ID: "a"}})
+        assert work(node, 1) == ["done"]
+        # It is delivered long before the time in its header.
+        send(node, "t", {"fired": {"chronos-deliver-at": str(now_ms() + 86_400_000)}, "held": {**LATER, KEY: "k"}})
+        run(node, "fire", "t", "-p", "0", "1")
+        wait_until("the delivery", lambda: "fired" in values(node, "t"), WAIT_S)
+        ctl(node, "group", "seek", "reader", "-t", "t", "--to", "latest")
+        send(node, "t", {"unread": {}})
+        send_all(node.kafka, "t", ["other"], 1)
+
+        def state() -> object:
+            records = [(record.partition(), record.value(), record.timestamp()[1], header(record, ID)) for record in read_all(node.kafka, "t", (0, 1)).values()]
+            return sorted(records), held(node, "t"), own_settings(node), left_for(node, "reader")
+
+        before = state()
+        back_up(node)
+        cluster.delete_topic("t")
+        back_up(node)
+        assert restore(node, scratch) == {"topic": "t", "delivered": 4, "held": 1, "groups": 2}
+        assert state() == before and node.ctl("schedule", "get", "-t", "t", "-p", "0", "2").returncode
+        assert sorted(work(node, 3)) == ["fired", "other", "unread"]
+        assert "--merge" in refusal(node)
+        back_up(node)
+        assert restore(node, scratch, "--merge") == {"topic": "t", "delivered": 0, "held": 0, "groups": 2} and state() == before
+
+
+@pytest.mark.slow
+def test_a_merge_skips_and_repeats_nothing_or_is_refused(scratch: Path) -> None:
+    with new_node(scratch, folder_settings(scratch)) as node:
+        create_topic(node.kafka, "t", 1, {"retention.ms": "600000"})
+        old = [f"{number:01000}" for number in range(30_000)]
+        send_all(node.kafka, "t", old, timeout_s=WAIT_S)
+        ctl(node, "group", "seek", "reader", "-t", "t", "--to", 20_000)
+        back_up(node)
+        ctl(node, "topic", "delete", "t")
+        send(node, "t", {"new": {}})
+        assert "reader has not read the new records" in refusal(node, "--merge")
+        ctl(node, "group", "seek", "reader", "-t", "t", "--to", "latest")
+        member = consumer(node.kafka, **{"group.id": "reader"})
+        member.subscribe(["t"])
+        wait_until("the member joins", lambda: member.poll(0.1) or member.assignment(), WAIT_S)
+        assert "stop the members" in refusal(node, "--merge")
+        member.close()
+        ctl(node, "forward", "start", "t*", "--to", node.kafka, "--prefix", "out.", "--job", "job")
+        assert "forward job" in refusal(node, "--merge")
+        ctl(node, "forward", "stop", "job")
+        command = [chronosctl(), "--bootstrap", node.kafka, "--admin", node.grpc, "topic", "restore", "t", "--merge", "--work-dir", str(scratch)]
+        with subprocess.Popen(command) as interrupted:
+            wait_until("the copy begins", lambda: any(path.stat().st_size > 100_000 for path in node.partition_dir("t").glob("segments/*.log")), WAIT_S, 0.001)
+            interrupted.kill()
+        restore(node, scratch, "--merge")
+        assert values(node, "t") == ["new", *old] and left_for(node, "reader") == old[20_000:]
+        assert "retention.ms=600000" not in str(own_settings(node)) and "max.message.bytes" not in str(own_settings(node))
+
+
+def test_a_copy_from_a_side_node_reaches_the_work_queue(scratch: Path) -> None:
+    with new_node(scratch, settings := folder_settings(scratch)) as node:
+        create_topic(node.kafka, "t")
+        ctl(node, "group", "setup", "queue", "--topic", "t")
+        ctl(node, "cluster", "pause-deliveries")
+        send(node, "t", {"overdue": {AFTER: "300"}})
+        back_up(node)
+        ctl(node, "topic", "delete", "t")
+        ctl(node, "cluster", "resume-deliveries")
+        create_topic(node.kafka, "t")
+        with restored(scratch, settings, "--topic", "t") as side:
+            assert copy(node, "t", "--source", side.grpc, "--overdue", "deliver") == {"copied": 1}
+        wait_until("the delivery", lambda: values(node, "t"), WAIT_S)
+        assert work(node, 1) == ["overdue"]

@@ -811,9 +811,9 @@ tests:
   # ChronosGroupFallsBehind fires if the lag of a group over two topics is above 100,000 and grows.
   - interval: 1m
     input_series:
-      - series: 'chronos_group_lag_offsets{instance="n1:9644",group="g",topic="a"}'
+      - series: 'chronos_group_lag_records{instance="n1:9644",group="g",topic="a"}'
         values: "100000+1000x40"
-      - series: 'chronos_group_lag_offsets{instance="n1:9644",group="g",topic="b"}'
+      - series: 'chronos_group_lag_records{instance="n1:9644",group="g",topic="b"}'
         values: "60000x40"
     alert_rule_test:
       - eval_time: 40m
@@ -821,12 +821,12 @@ tests:
         exp_alerts:
           - exp_labels: { severity: "warn", instance: "n1:9644", group: "g" }
             exp_annotations:
-              summary: "group g is 200k offsets behind, and its lag grows"
+              summary: "group g is 200k records behind, and its lag grows"
               description: "`chronosctl group describe` shows the lag and the member of each partition. More members help, up to the number of partitions. docs/troubleshooting.md#chronosgroupfallsbehind"
   # ChronosGroupFallsBehind is silent if the lag of a group is above 100,000 and shrinks.
   - interval: 1m
     input_series:
-      - series: 'chronos_group_lag_offsets{instance="n1:9644",group="g",topic="a"}'
+      - series: 'chronos_group_lag_records{instance="n1:9644",group="g",topic="a"}'
         values: "240000-1000x40"
     alert_rule_test:
       - eval_time: 40m

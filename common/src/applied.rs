@@ -19,6 +19,8 @@ pub const AFTER: u8 = b'a';
 pub const SPREAD: u8 = b's';
 /// The letter of `chronos-deliver-by`.
 pub const DEADLINE: u8 = b'b';
+/// An entry that says that the record was delivered as it is, so its aliases have acted and its deadline is its own. The broker removes it.
+pub const RESTORED: [u8; ENTRY_LEN] = *b"r00000000";
 /// Each letter with its header.
 pub const COMMANDS: [(u8, &str); 6] = [
     (ID, headers::MESSAGE_ID),
@@ -40,6 +42,11 @@ pub fn entry(letter: u8, value: &[u8]) -> [u8; ENTRY_LEN] {
         };
     }
     entry
+}
+
+/// Returns whether the value of the header has the entry [`RESTORED`].
+pub fn is_restored(applied: Option<&[u8]>) -> bool {
+    applied.is_some_and(|applied| applied.as_chunks().0.contains(&RESTORED))
 }
 
 /// Returns whether a command has acted before, by the value of the header.

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import urllib.request
 from pathlib import Path
 
 from backups.steps import back_up, ctl, folder_settings, new_node, restored, values
@@ -32,11 +33,11 @@ def check_redriven_dead_letters_are_purged_and_expire(node: Node) -> None:
     reject(node, "behind")
     for number, left in enumerate([["behind"], []]):
         letter = ctl(node, "dlq", "list", "dlq.queue")[0]
-        ctl(node, "dlq", "redrive", "dlq.queue", f"0:{letter['offset']}")
+        ctl(node, "dlq", "redrive", "dlq.queue", letter["position"])
         ctl(node, "work", "jobs", "-g", "queue", "--count", 1, "--", "true")
         if not number:
             said = node.ctl("dlq", "purge", "dlq.queue", "--redriven").stdout
-            assert f"0:{ctl(node, 'dlq', 'list', 'dlq.queue')[0]['offset']} is not redriven" in said
+            assert f"{ctl(node, 'dlq', 'list', 'dlq.queue')[0]['position']} is not redriven" in said
         else:
             ctl(node, "topic", "alter", "dlq.queue", "-c", "retention.ms=1")
         wait_until("the letter is gone", lambda left=left: values(node, "dlq.queue") == left, WAIT_S)
@@ -46,8 +47,9 @@ def check_replays_and_lags_count_records(node: Node) -> None:
     ctl(node, "group", "seek", "reader", "-t", "plain", "--to", 1)
     send(node, "plain", {"c": {}})
     assert [row["value"] for row in ctl(node, "replay", "stream", "plain")] == ["a", "b", "c"]
+    assert all(f">0:{offset}<" in urllib.request.urlopen(f"http://{node.http}/ui/topic?topic=plain", timeout=WAIT_S).read().decode() for offset in (0, 1))
     assert ctl(node, "replay", "estimate", "plain")[0]["records"] == 3
-    assert [row["lag_records"] for row in ctl(node, "group", "describe", "reader")] == [2]
+    assert [row["records"] for row in ctl(node, "group", "describe", "reader")] == [2]
 
 
 def test_held_records_queues_and_replays_work_across_the_gap(scratch: Path) -> None:

@@ -53,12 +53,15 @@ def test_a_topic_returns_with_its_settings_records_and_groups(scratch: Path) -> 
         ctl(node, "group", "setup", "queue", "--topic", "t")
         send(node, "t", {"done": {ID: "a"}})
         assert work(node, 1) == ["done"]
+        [done] = read_all(node.kafka, "t").values()
         # It is delivered long before the time in its header.
         send(node, "t", {"fired": {"chronos-deliver-at": str(now_ms() + 86_400_000)}, "held": {**LATER, KEY: "k"}})
         run(node, "fire", "t", "-p", "0", "1")
         wait_until("the delivery", lambda: "fired" in values(node, "t"), WAIT_S)
         ctl(node, "group", "seek", "reader", "-t", "t", "--to", "latest")
-        send(node, "t", {"unread": {}})
+        ctl(node, "topic", "alter", "t", "-c", "chronos.copied.headers=ignore")
+        send(node, "t", {"unread": {}, "retry": {**{name: value.decode() for name, value in done.headers()}, **LATER}})
+        ctl(node, "topic", "alter", "t", "-c", "chronos.copied.headers=obey")
         send_all(node.kafka, "t", ["other"], 1)
 
         def state() -> object:
@@ -69,12 +72,12 @@ def test_a_topic_returns_with_its_settings_records_and_groups(scratch: Path) -> 
         back_up(node)
         cluster.delete_topic("t")
         back_up(node)
-        assert restore(node, scratch) == {"topic": "t", "delivered": 4, "held": 1, "groups": 2}
+        assert restore(node, scratch) == {"topic": "t", "delivered": 4, "held": 2, "skipped": 0, "groups": 2}
         assert state() == before and node.ctl("schedule", "get", "-t", "t", "-p", "0", "2").returncode
         assert sorted(work(node, 3)) == ["fired", "other", "unread"]
         assert "--merge" in refusal(node)
         back_up(node)
-        assert restore(node, scratch, "--merge") == {"topic": "t", "delivered": 0, "held": 0, "groups": 2} and state() == before
+        assert restore(node, scratch, "--merge") == {"topic": "t", "delivered": 0, "held": 0, "skipped": 2, "groups": 2} and state() == before
 
 
 @pytest.mark.slow
@@ -104,6 +107,9 @@ def test_a_merge_skips_and_repeats_nothing_or_is_refused(scratch: Path) -> None:
         restore(node, scratch, "--merge")
         assert values(node, "t") == ["new", *old] and left_for(node, "reader") == old[20_000:]
         assert "retention.ms=600000" not in str(own_settings(node)) and "max.message.bytes" not in str(own_settings(node))
+        back_up(node)
+        ctl(node, "topic", "delete", "t")
+        assert "2 deleted topics named t" in refusal(node)
 
 
 def test_a_copy_from_a_side_node_reaches_the_work_queue(scratch: Path) -> None:

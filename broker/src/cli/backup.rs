@@ -71,9 +71,9 @@ pub struct RestoreArgs {
     /// How long to wait for a bucket that is unreachable, overloaded or failing
     #[arg(long, value_name = "DURATION", default_value = "15m", value_parser = time::span)]
     wait: Duration,
-    /// Print no instructions, because chronosctl starts the node
+    /// Print no instructions, and do not choose between deleted topics with the same name
     #[arg(long, hide = true)]
-    no_instructions: bool,
+    for_topic_restore: bool,
 }
 
 #[derive(Serialize)]
@@ -165,7 +165,7 @@ pub fn restore(config: &Config, args: &RestoreArgs) -> anyhow::Result<()> {
     let now = TimestampMs(time::now_ms());
     let restored = runtime.block_on(Box::pin(plan.restore(config, purpose, now, on_read)))?;
     warn_of(&restored.damage);
-    if !args.no_instructions {
+    if !args.for_topic_restore {
         print_instructions(config, purpose, restored);
     }
     Ok(())
@@ -183,6 +183,7 @@ async fn find_point(
         allows_partial: args.allow_partial,
         topic: args.topic.clone(),
         except_id: args.except_id,
+        needs_unique_topic: args.for_topic_restore,
     };
     if let Some(at) = choice.at.filter(|at| at.0 > time::now_ms()) {
         output::warn(&format!(
@@ -218,7 +219,7 @@ fn warn_of(damage: &Damage) {
     }
     if !damage.ended.is_empty() {
         output::warn(&format!(
-            "these partitions lack their later records. {RETURNING}"
+            "these partitions lack all that was appended from there on, also old held records that were copied forward. {RETURNING}"
         ));
     } else if !damage.packs.is_empty() {
         output::warn("this point needs none of the damaged data");

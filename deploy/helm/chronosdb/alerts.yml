@@ -380,11 +380,11 @@ groups:
   - name: chronosdb-groups
     rules:
       - alert: ChronosGroupFallsBehind
-        expr: sum by (instance, group) (chronos_group_lag_offsets) > 100000 and sum by (instance, group) (deriv(chronos_group_lag_offsets[15m])) > 0
+        expr: sum by (instance, group) (chronos_group_lag_records) > 100000 and sum by (instance, group) (deriv(chronos_group_lag_records[15m])) > 0
         for: 15m
         labels: { severity: warn }
         annotations:
-          summary: "group {{ $labels.group }} is {{ $value | humanize }} offsets behind, and its lag grows"
+          summary: "group {{ $labels.group }} is {{ $value | humanize }} records behind, and its lag grows"
           description: "`chronosctl group describe` shows the lag and the member of each partition. More members help, up to the number of partitions. docs/troubleshooting.md#chronosgroupfallsbehind"
       # With `unless`, the rule also fires if all groups are empty between two starts of their members.
       - alert: ChronosGroupRebalances

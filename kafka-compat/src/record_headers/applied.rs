@@ -33,6 +33,11 @@ impl ChronosHeaders<'_> {
         applied::is_copied(self.applied, letter, value)
     }
 
+    /// Returns whether the record is a delivered one that returns from a backup.
+    pub(crate) fn is_restored(&self) -> bool {
+        applied::is_restored(self.applied)
+    }
+
     /// Returns whether the message id has acted before.
     pub(crate) fn has_copied_id(&self) -> bool {
         self.is_copied(ID, self.message_id)
@@ -58,6 +63,7 @@ impl ChronosHeaders<'_> {
             deliver_after: new(AFTER, self.deliver_after),
             spread: new(SPREAD, self.spread),
             deadline: new(DEADLINE, self.deadline),
+            alias: self.alias.filter(|_| !self.is_restored()),
             schedule_key: (self.schedule_key).filter(|_| !(cancels_by_id && self.has_copied_key())),
             ..self
         }

@@ -297,6 +297,21 @@ fn a_topic_can_obey_copies() {
 }
 
 #[test]
+fn a_restored_record_keeps_its_alias_and_its_deadline_without_their_effects() {
+    let rules = RecordRules {
+        aliases: crate::record_headers::Alias::list("x-delay:after-s")
+            .unwrap()
+            .into(),
+        ..rules()
+    };
+    let sent = headers(&[("x-delay", "60"), (DEADLINE, "5"), (APPLIED, "r00000000")]);
+    let checked = check_produce(Some(batch(&[sent])), &rules).unwrap();
+    let stored = visible(&checked).remove(0);
+    assert!(checked.held.is_none() && value_of(&stored, APPLIED).is_none());
+    assert!(value_of(&stored, DEADLINE).is_some() && value_of(&stored, "x-delay").is_some());
+}
+
+#[test]
 fn only_its_own_deadline_reaches_the_worker_of_a_record() {
     let own = [(DELIVER_BY, SOON)];
     for (record, has_deadline) in [(headers(&own), true), (copy_of(&own, &[]), false)] {

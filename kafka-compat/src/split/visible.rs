@@ -69,7 +69,8 @@ impl<'a> VisibleRecords<'a> {
         self.latest = self.latest.max(Some(record.timestamp_delta));
         let shortened = sent.as_delivered().filter(|_| loses_commands);
         let needs_applied = (shortened.as_ref().unwrap_or(sent)).write_applied(&mut self.applied);
-        let loses_headers = shortened.is_some() || sent.has_earlier_deadline;
+        let is_restored = sent.is_restored();
+        let loses_headers = shortened.is_some() || sent.has_earlier_deadline || is_restored;
         let deadline = (sent.deadline().ok().flatten()).filter(|_| !sent.has_copied_deadline());
         if !needs_applied && !loses_headers && deadline.is_none() {
             if let Some(changed) = &mut self.changed {
@@ -81,7 +82,7 @@ impl<'a> VisibleRecords<'a> {
         self.headers.clear();
         let mut count = if sent.has_reserved || loses_headers {
             let is_lost = |name: &[u8]| {
-                name == DEADLINE.as_bytes()
+                name == DEADLINE.as_bytes() && !is_restored
                     || shortened.is_some()
                         && ONLY_WHILE_HELD.iter().any(|lost| lost.as_bytes() == name)
             };

@@ -61,6 +61,8 @@ pub(in crate::commands) struct Copies {
     is_log_short: bool,
     /// The number of schedule ids that the user has named.
     pub(super) named: i64,
+    /// See [`pb::HeldRecords::follow_delivered`].
+    follow_delivered: bool,
     /// The first failure since the last success.
     failed_at: Option<Instant>,
 }
@@ -85,12 +87,13 @@ impl Copies {
             since_ms: None,
             is_log_short: false,
             named: 0,
+            follow_delivered: false,
             failed_at: None,
         }
     }
 
-    /// Prepares copies of all records of a topic.
-    pub(in crate::commands) fn of_topic(
+    /// Prepares copies of all held records of a topic whose delivered records are copied first.
+    pub(in crate::commands) fn of_restored_topic(
         channel: grpc::Channel,
         topic: &str,
         overdue: Overdue,
@@ -99,11 +102,18 @@ impl Copies {
             topic: topic.into(),
             ..pb::ScheduleFilter::default()
         };
-        Self::new(channel, filter, Some(overdue))
+        Self {
+            follow_delivered: true,
+            ..Self::new(channel, filter, Some(overdue))
+        }
     }
 
     pub(in crate::commands) fn copied(&self) -> i64 {
         self.counts.copied
+    }
+
+    pub(in crate::commands) fn skipped(&self) -> i64 {
+        self.counts.duplicate + self.counts.key_changed
     }
 
     /// Lets each partition leave the offsets of the source unused, so that no new record gets an old schedule id.
@@ -248,6 +258,7 @@ impl Copies {
                 for records in self.requests(page) {
                     let held = pb::HeldRecords {
                         log_end_offset,
+                        follow_delivered: self.follow_delivered,
                         ..source.with_topic(records)
                     };
                     self.send(Source::Held(held)).await?;

@@ -66,7 +66,7 @@ impl OtherNode {
         pb::HeldRecords {
             topic_id: self.topic.topic_id.clone(),
             records,
-            log_end_offset: 0,
+            ..pb::HeldRecords::default()
         }
     }
 

@@ -101,7 +101,7 @@ admin/src/commands/topic/change.rs: partition offset time timestamp_ms
 admin/src/commands/topic/mod.rs: topic partitions
 admin/src/commands/topic/mod.rs: partition leader replicas isr start_offset end_offset offline?
 admin/src/commands/topic/mod.rs: topic partitions settings
-admin/src/commands/topic/restore/mod.rs: topic delivered held groups
+admin/src/commands/topic/restore/mod.rs: topic delivered held skipped groups
 admin/src/commands/txn/abort.rs: topic partition producer_id producer_epoch coordinator_epoch aborted error
 admin/src/commands/txn/describe.rs: transactional_id coordinator producer_id producer_epoch state timeout_ms started started_ms open_for partitions
 admin/src/commands/txn/find_hanging.rs: topic partition producer_id producer_epoch coordinator_epoch start_offset last_written last_written_ms silent_for

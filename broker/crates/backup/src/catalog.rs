@@ -1,6 +1,6 @@
 //! All generations in a bucket, and the choice of a point.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{bail, ensure};
 use futures::future::BoxFuture;
@@ -25,6 +25,8 @@ pub struct Choice {
     pub topic: Option<String>,
     /// That topic must not have this id.
     pub except_id: Option<TopicId>,
+    /// Whether a time must be given if several topics have had that name.
+    pub needs_unique_topic: bool,
 }
 
 impl Choice {
@@ -72,6 +74,39 @@ fn best<'a>(generations: &[&'a Generation], choice: &Choice) -> Option<Chosen<'a
                 &chosen.generation.name,
             )
         })
+}
+
+/// Fails if points that fit have different topics with the chosen name.
+fn check_unique_topic(generations: &[&Generation], choice: &Choice) -> anyhow::Result<()> {
+    let Some(topic) = choice
+        .topic
+        .as_ref()
+        .filter(|_| choice.needs_unique_topic && choice.at.is_none())
+    else {
+        return Ok(());
+    };
+    let mut last = BTreeMap::new();
+    for point in generations
+        .iter()
+        .flat_map(|generation| &generation.points)
+        .filter(|point| choice.fits(point))
+    {
+        let time = last.entry(point.topics.get(topic)).or_insert(point.time);
+        *time = point.time.max(*time);
+    }
+    let times = last.into_values().collect::<BTreeSet<_>>();
+    ensure!(
+        times.len() <= 1,
+        "the backup has {} deleted topics named {topic}; choose the last point of one with --at {}",
+        times.len(),
+        times
+            .iter()
+            .copied()
+            .map(rfc3339)
+            .collect::<Vec<_>>()
+            .join(" or --at ")
+    );
+    Ok(())
 }
 
 /// Returns a time as `--at` takes it.
@@ -142,6 +177,7 @@ impl Catalog {
     /// Returns a point, and warnings about the later ones. Only a partial restore takes an older point in place of an unreadable one.
     pub(crate) fn choose(&self, choice: &Choice) -> anyhow::Result<(Chosen<'_>, Vec<String>)> {
         let named = self.named(choice)?;
+        check_unique_topic(&named, choice)?;
         let found = best(&named, choice);
         let unreadable = named.iter().rev().find_map(|other| {
             let may_be_later = choice.at.is_none_or(|at| other.last_time() < at)
@@ -152,16 +188,31 @@ impl Catalog {
             allows_partial: true,
             ..choice.clone()
         };
-        let later = best(&named, &partial).and_then(|later| {
-            let why = later.point.problem.as_ref()?;
-            let is_later = found.is_none_or(|found| found.point.time < later.point.time);
-            is_later.then(|| {
-                format!(
-                    "--allow-partial takes the partial point of {}: {why}",
-                    rfc3339(later.point.time)
-                )
-            })
-        });
+        let newest = last_points(&named, &partial)
+            .into_iter()
+            .max_by_key(|last| last.point.time);
+        let later = best(&named, &partial)
+            .into_iter()
+            .chain(newest)
+            .find_map(|later| {
+                let (why, name) = (later.point.problem.as_ref()?, &later.generation.name);
+                let is_best =
+                    best(&named, &partial).is_some_and(|best| best.generation.name == *name);
+                // A full copy that is under way is passed over. Beside a generation with points of the same rounds, it has nothing newer.
+                let from = if is_best {
+                    String::new()
+                } else {
+                    format!(" --from {name}")
+                };
+                let is_beside =
+                    !is_best && found.is_some_and(|found| found.point.time > name.began);
+                let is_later =
+                    !is_beside && found.is_none_or(|found| found.point.time < later.point.time);
+                let time = rfc3339(later.point.time);
+                is_later.then(|| {
+                    format!("--allow-partial{from} takes the partial point of {time}: {why}")
+                })
+            });
         let Some(found) = found else {
             let topic = (choice.topic.as_ref()).map(|topic| format!(" with the topic {topic:?}"));
             let hints = unreadable
@@ -258,6 +309,13 @@ mod tests {
                 "point 30: later points are left out, because they are partial",
             ),
             (NEXT, &[-26, -50], 99, true, "point 40"),
+            (
+                "a/45-00000000",
+                &[-50],
+                99,
+                true,
+                "point 40: later points are left out, because they are partial; --allow-partial --from a/45",
+            ),
             (NEXT, &[50], 19, false, "no complete point"),
             (NEXT, &[50, 0], 99, false, "--at 1970-01-01T00:00:00.05Z"),
             (NEXT, &[50, 0], 50, false, "point 50"),

@@ -54,8 +54,8 @@ pub struct Generation {
     pub(crate) highest_ends: BTreeMap<PartitionKey, Offset>,
     /// Why the next point cannot be read.
     pub(crate) damage: Option<String>,
-    /// Why the copy of a point was read, for the first such point.
-    pub(crate) replaced_by_copy: Option<String>,
+    /// Why an object is lost that does not keep points from being added: a point that has its copy, or a pack.
+    pub(crate) loss: Option<String>,
 }
 
 /// Returns the generations of a cluster, the oldest first.
@@ -96,15 +96,23 @@ pub(crate) async fn read_point(
             loss,
         })
     };
-    let why = match bucket
-        .read(&name)
-        .await?
-        .and_then(|bytes| parse(bytes, None))
-    {
+    let copy = format!("{name}{COPY}");
+    let read = match bucket.read(&name).await {
+        Ok(read) => read,
+        // A server can fail for one object. That is no loss, but a restore need not wait for its end.
+        Err(error) => {
+            let point = bucket
+                .try_read(&copy)
+                .await
+                .and_then(|bytes| parse(bytes, None).ok());
+            return point.map(Ok).ok_or(error);
+        }
+    };
+    let why = match read.and_then(|bytes| parse(bytes, None)) {
         Ok(point) => return Ok(Ok(point)),
         Err(why) => why,
     };
-    let copy = bucket.read(&format!("{name}{COPY}")).await?;
+    let copy = bucket.read(&copy).await?;
     Ok(copy
         .and_then(|bytes| parse(bytes, Some(why.clone())))
         .or(Err(why)))
@@ -136,7 +144,7 @@ impl Generation {
             chains: BTreeMap::new(),
             highest_ends: BTreeMap::new(),
             damage: None,
-            replaced_by_copy: None,
+            loss: None,
         }
     }
 
@@ -163,7 +171,7 @@ impl Generation {
             match read? {
                 Ok(ReadPoint { point, bytes, loss }) => {
                     generation.add(point, bytes);
-                    generation.replaced_by_copy = generation.replaced_by_copy.or(loss);
+                    generation.loss = generation.loss.or(loss);
                 }
                 Err(why) => generation.damage = Some(why),
             }

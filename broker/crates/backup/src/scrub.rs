@@ -11,7 +11,7 @@ use tracing::info;
 use uuid::Uuid;
 
 use crate::{
-    bucket::Bucket,
+    bucket::{self, Bucket},
     format::GenerationName,
     generation::{self, Generation},
 };
@@ -24,6 +24,8 @@ const OBJECT_BYTES_MIN: u64 = 64 << 10;
 const ROUND_BYTES: u64 = 16 * OBJECT_BYTES_MIN;
 /// A step begins no read after this time, because requests for points wait for it.
 const STEP_TIME: Duration = Duration::from_secs(1);
+/// An object that fails for so long is reported. Its server may never recover it.
+const FAILING_MAX: Duration = Duration::from_hours(1);
 
 /// A point, or one of its packs.
 #[derive(Clone, Copy, Debug)]
@@ -32,6 +34,8 @@ struct Object {
     pack: Option<usize>,
     /// The bytes for which it counts.
     bytes: u64,
+    /// When the bucket first failed to give it.
+    failed_at: Option<Instant>,
 }
 
 /// The progress of reading one generation.
@@ -42,6 +46,10 @@ pub(crate) struct Scrub {
     pub(crate) is_verified: bool,
     /// Whether the first pass is hurried.
     pub(crate) is_hurried: bool,
+    /// Why the pass cannot end.
+    pub(crate) stuck: Option<String>,
+    /// Whether the bucket has failed since the last round.
+    has_failed: bool,
     /// The rest of the pass.
     left: VecDeque<Object>,
     /// The bytes of the whole pass.
@@ -61,7 +69,12 @@ fn objects_of(generation: &Generation) -> VecDeque<Object> {
         let packs = packs.map(|(index, pack)| (Some(index), pack.bytes));
         for (pack, bytes) in [(None, entry.bytes)].into_iter().chain(packs) {
             let bytes = bytes.max(OBJECT_BYTES_MIN);
-            all.push_back(Object { point, pack, bytes });
+            all.push_back(Object {
+                point,
+                pack,
+                bytes,
+                failed_at: None,
+            });
         }
     }
     // Controllers can change before one has ended a pass.
@@ -98,6 +111,8 @@ impl Scrub {
             generation,
             is_verified: false,
             is_hurried: false,
+            stuck: None,
+            has_failed: false,
             left: VecDeque::new(),
             pass_bytes: 0,
             credit: 0,
@@ -109,7 +124,9 @@ impl Scrub {
 
     /// Grants the bytes of a round, and begins a pass unless one is under way.
     pub(crate) fn grant(&mut self, generation: &Generation) {
+        self.has_failed = false;
         if self.left.is_empty() {
+            self.stuck = None;
             self.left = objects_of(generation);
             self.pass_bytes = self.left.iter().map(|object| object.bytes).sum();
             self.credit = self.credit.min(0);
@@ -122,11 +139,13 @@ impl Scrub {
     }
 
     /// Returns whether a step would read something, now or when the rate allows it.
-    pub(crate) fn has_work(&self) -> bool {
-        !self.left.is_empty() && (self.credit > 0 || self.is_hurried && !self.is_verified)
+    fn has_work(&self) -> bool {
+        !self.left.is_empty()
+            && !self.has_failed
+            && (self.credit > 0 || self.is_hurried && !self.is_verified)
     }
 
-    /// Reads objects for about a second. Returns why one of them is lost.
+    /// Reads objects for about a second. Returns why one of them is lost. After an outage, it continues in the next round, with the next object.
     pub(crate) async fn step(
         &mut self,
         bucket: &Bucket,
@@ -138,8 +157,13 @@ impl Scrub {
             && let Some(&object) = self.left.front()
         {
             tokio::time::sleep_until(self.free_at).await;
-            if let Some(why) = loss_of(bucket, generation, object).await? {
-                return Ok(Some(why));
+            match loss_of(bucket, generation, object).await {
+                Ok(None) => {}
+                Err(error) if !bucket::is_refusal(&error) => {
+                    self.postpone(&format!("{error:#}"));
+                    break;
+                }
+                found => return found,
             }
             let now = Instant::now();
             self.free_at = now + self.rate.take(object.bytes, now.into_std());
@@ -153,5 +177,19 @@ impl Scrub {
             }
         }
         Ok(None)
+    }
+
+    /// Moves the next object to the end of the pass.
+    fn postpone(&mut self, why: &str) {
+        info!(why, "an object of the backup is read again later");
+        self.has_failed = true;
+        if let Some(mut object) = self.left.pop_front() {
+            if object.failed_at.get_or_insert_with(Instant::now).elapsed() >= FAILING_MAX {
+                self.stuck = Some(format!(
+                    "an object has been unreadable for an hour; if that lasts, run chronosctl backup now --full: {why}"
+                ));
+            }
+            self.left.push_back(object);
+        }
     }
 }

@@ -19,7 +19,7 @@ use crate::{Api, Error, Result, Visit, decoding, visit::ROWS};
 /// After this time, a page has what was found so far.
 pub(crate) const SEARCH_TIMEOUT: Duration = Duration::from_secs(3);
 const GROWTH: i64 = 4;
-/// The widest range. A page that runs out of time loses the work of its last one.
+/// The most records of a range. A page that runs out of time loses the work of its last one.
 const WIDTH_MAX: i64 = 1 << 16;
 
 /// A record in a list.
@@ -90,6 +90,37 @@ pub(crate) async fn letter_states(
         .into_inner())
 }
 
+/// Returns about how many records some offsets of partitions have.
+pub(crate) async fn count(
+    visit: &Visit,
+    topic: &str,
+    offsets: &BTreeMap<i32, Range<i64>>,
+) -> Result<i64> {
+    let mut offsets = offsets.clone();
+    offsets.retain(|_, range| !range.is_empty());
+    if offsets.is_empty() {
+        return Ok(0);
+    }
+    let pb::StreamReplayRequest {
+        topic,
+        partitions,
+        range,
+        ..
+    } = request(topic, &offsets, None);
+    let request = pb::EstimateReplayRequest {
+        topic,
+        partitions,
+        range,
+    };
+    Ok(visit
+        .api
+        .replay()
+        .estimate_replay(request)
+        .await?
+        .into_inner()
+        .records)
+}
+
 /// The state of a search in one partition.
 #[derive(Debug)]
 struct Partition {
@@ -98,6 +129,18 @@ struct Partition {
     width: i64,
     /// Records that were read, and are not in the page yet, sorted by offset.
     found: VecDeque<Row>,
+}
+
+impl Partition {
+    /// Returns so many of the next offsets.
+    fn next(&self, width: i64, is_backward: bool) -> Range<i64> {
+        let unread = &self.unread;
+        if is_backward {
+            unread.start.max(unread.end - width)..unread.end
+        } else {
+            unread.start..unread.end.min(unread.start.saturating_add(width))
+        }
+    }
 }
 
 /// A search for one page.
@@ -147,13 +190,14 @@ impl Search {
         // The time counts from the end of the first round: without one, the next page would be the same one.
         let mut deadline = None;
         while self.rows.len() < ROWS {
-            let ranges = self.next_ranges();
+            let mut ranges = self.next_ranges();
             if ranges.is_empty() {
                 if !self.take_row() {
                     break;
                 }
                 continue;
             }
+            self.widen(visit, topic, &mut ranges).await?;
             let read = self.read(visit, request(topic, &ranges, filter.clone()));
             let found = match deadline {
                 Some(deadline) => timeout_at(deadline, read).await,
@@ -175,16 +219,36 @@ impl Search {
             .partitions
             .iter()
             .filter(|(_, p)| p.found.is_empty() && !p.unread.is_empty());
-        let range = |Partition { unread, width, .. }: &Partition| {
-            if self.is_backward {
-                unread.start.max(unread.end - width)..unread.end
-            } else {
-                unread.start..unread.end.min(unread.start.saturating_add(*width))
-            }
-        };
         empty
-            .map(|(index, partition)| (*index, range(partition)))
+            .map(|(index, p)| (*index, p.next(p.width, self.is_backward)))
             .collect()
+    }
+
+    /// Extends the widest ranges over offsets without records. A restore leaves a billion of them.
+    async fn widen(
+        &self,
+        visit: &Visit,
+        topic: &str,
+        ranges: &mut BTreeMap<i32, Range<i64>>,
+    ) -> Result<()> {
+        for (index, range) in ranges {
+            while let Some(partition) = self.partitions.get(index)
+                && partition.width == WIDTH_MAX
+                && *range != partition.unread
+            {
+                let wider = partition.next(
+                    (range.end - range.start).saturating_mul(GROWTH),
+                    self.is_backward,
+                );
+                if count(visit, topic, &BTreeMap::from([(*index, wider.clone())])).await?
+                    > WIDTH_MAX
+                {
+                    break;
+                }
+                *range = wider;
+            }
+        }
+        Ok(())
     }
 
     async fn read(

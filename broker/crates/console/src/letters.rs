@@ -20,13 +20,13 @@ pub(crate) fn of_group(group: &str) -> pb::ReplayFilter {
     }
 }
 
-/// Returns how many of these offsets are not redriven. It reads no record, so it counts those of all groups.
+/// Returns how many dead letters at these offsets are not redriven. It reads no record, so it counts those of all groups.
 pub(crate) async fn count_open(
     visit: &Visit,
     topic: &str,
     offsets: &BTreeMap<i32, Range<i64>>,
 ) -> Result<i64> {
-    let mut open = offsets.values().map(|range| range.end - range.start).sum();
+    let mut open = browse::count(visit, topic, offsets).await?;
     for block in browse::letter_states(&visit.api, topic).await?.redriven {
         let range = offsets.get(&block.partition).cloned().unwrap_or_default();
         let bits = block

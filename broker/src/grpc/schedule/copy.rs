@@ -83,6 +83,10 @@ pub(super) async fn respond(
     };
     check_replicas()?;
     let source_end = source_end(request.source.as_ref(), &partition)?;
+    let resent_below = match &request.source {
+        Some(Source::Held(held)) if held.follow_delivered => source_end,
+        _ => Offset(i64::MAX),
+    };
     let turn = Arc::new(turn);
     let (originals, next) = originals(
         &broker,
@@ -109,6 +113,7 @@ pub(super) async fn respond(
             partition: &of,
             hash,
             held_elsewhere,
+            resent_below,
             overdue,
             is_dry_run,
             now,

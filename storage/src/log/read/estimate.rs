@@ -1,5 +1,6 @@
 //! Estimates the size of a range of a log from its indexes, without reading the log.
 
+use super::records_left::count_from;
 use crate::{log::log::Log, units::Offset};
 
 /// An estimate of what consumers get from a range.
@@ -7,7 +8,7 @@ use crate::{log::log::Log, units::Offset};
 pub struct Estimate {
     /// Bytes of the stored batches. At each end of the range it can include up to the bytes between two index entries too many.
     pub bytes: u64,
-    /// Number of records. It is exact if the range has no hidden frames, no transaction markers and was not compacted.
+    /// Number of records. At each end of the range, it can include the records between two index entries, if these have offsets without a record.
     pub records: u64,
 }
 
@@ -16,17 +17,22 @@ impl Log {
     pub fn estimate(&self, from: Offset, to: Offset) -> Estimate {
         let mut estimate = Estimate::default();
         for segment in self.segments_from(from).iter() {
-            let index = segment.index.read();
             let first = from.max(segment.first_offset);
-            let offsets = to.min(index.next_offset).0.saturating_sub(first.0);
-            let offsets = u64::try_from(offsets).unwrap_or(0);
-            if offsets == 0 {
-                continue;
+            {
+                let index = segment.index.read();
+                if first >= to.min(index.next_offset) {
+                    continue;
+                }
+                estimate.bytes += index.bytes_between(first, to).1;
             }
-            let (all, visible) = index.bytes_between(first, to);
-            estimate.bytes += visible;
-            // Hidden frames take offsets, too. Their share of the offsets is assumed to be their share of the bytes.
-            estimate.records += offsets.saturating_mul(visible) / all.max(1);
+            let (most, _) = count_from(segment, first, &mut 0);
+            let fewest_behind = match count_from(segment, to, &mut 0) {
+                (records, true) => records,
+                _ => (segment.index.read().interval_at(to))
+                    .map_or(0, |interval| interval.records_behind),
+            };
+            let offsets = u64::try_from(to.0 - first.0).unwrap_or(0);
+            estimate.records += most.saturating_sub(fewest_behind).min(offsets);
         }
         estimate
     }

@@ -51,7 +51,7 @@ impl Log {
 }
 
 /// Returns the number of a segment's records from `offset` on, and whether it is exact. If not, it is an upper limit.
-fn count_from(segment: &Segment, offset: Offset, reads_left: &mut usize) -> (u64, bool) {
+pub(super) fn count_from(segment: &Segment, offset: Offset, reads_left: &mut usize) -> (u64, bool) {
     let interval = {
         let index = segment.index.read();
         index

@@ -15,7 +15,7 @@ use common::{Retry, topic_patterns::matches_any};
 use output::{Format, escape};
 use proto::admin::v1::{
     self as pb, forward_service_client::ForwardServiceClient,
-    topic_service_client::TopicServiceClient,
+    group_service_client::GroupServiceClient, topic_service_client::TopicServiceClient,
 };
 use rdkafka::Message;
 use serde::Serialize;
@@ -24,8 +24,8 @@ use tonic::Code;
 
 pub use self::args::RestoreArgs;
 use self::{
-    records::{Contents, Place},
-    settings::Values,
+    records::{Contents, Originals, Place},
+    settings::{Raised, Values},
     side_node::SideNode,
 };
 use crate::{
@@ -33,6 +33,7 @@ use crate::{
     commands::{
         group::places::{self, Places},
         schedule::{BULK_TIMEOUT, Copies, OtherNode},
+        settings::DEAD_LETTER_ENABLE,
         topic_reader::{Isolation, TopicReader},
     },
     endpoint::Endpoint,
@@ -55,6 +56,8 @@ struct Restored {
     /// The delivered records that this run has copied.
     delivered: usize,
     held: i64,
+    /// The held records that the topic has already, or whose schedule keys have newer records.
+    skipped: i64,
     groups: usize,
 }
 
@@ -224,32 +227,41 @@ impl Restore<'_> {
         Ok(copied_to)
     }
 
+    async fn partition_states(&self, topic: &pb::Topic) -> anyhow::Result<Vec<pb::Partition>> {
+        let (mut client, mut all) = (TopicServiceClient::new(self.admin.clone()), Vec::new());
+        for partition in 0..topic.partition_count {
+            let request = pb::GetPartitionRequest {
+                topic: topic.name.clone(),
+                partition,
+            };
+            let found = client
+                .get_partition(request)
+                .await
+                .map_err(grpc::to_error)?;
+            all.push(found.into_inner().partition.unwrap_or_default());
+        }
+        Ok(all)
+    }
+
     /// Waits until the last batch of an interrupted run can be read.
     async fn check_committed(&self, topic: &pb::Topic) -> anyhow::Result<()> {
-        let mut client = TopicServiceClient::new(self.admin.clone());
-        for partition in 0..topic.partition_count {
-            let (mut retry, mut end) = (Retry::every(TIMEOUT / 100).within(TIMEOUT), None);
-            loop {
-                let request = pb::GetPartitionRequest {
-                    topic: topic.name.clone(),
-                    partition,
-                };
-                let found = client
-                    .get_partition(request)
-                    .await
-                    .map_err(grpc::to_error)?;
-                let found = found.into_inner().partition.unwrap_or_default();
-                if found.high_watermark >= *end.get_or_insert(found.log_end_offset) {
-                    break;
-                }
-                ensure!(
-                    retry.pause().await,
-                    "the replicas of {}-{partition} are behind; see chronosctl cluster health",
-                    topic.name
-                );
+        let before = self.partition_states(topic).await?;
+        let mut retry = Retry::every(TIMEOUT / 100).within(TIMEOUT);
+        loop {
+            let now = self.partition_states(topic).await?;
+            if now
+                .iter()
+                .zip(&before)
+                .all(|(now, before)| now.high_watermark >= before.log_end_offset)
+            {
+                return Ok(());
             }
+            ensure!(
+                retry.pause().await,
+                "replicas of {} are behind; see chronosctl cluster health",
+                topic.name
+            );
         }
-        Ok(())
     }
 
     /// Returns the id of a job that forwards the topic.
@@ -288,44 +300,81 @@ impl Restore<'_> {
             settings::own(old),
             existing.map(settings::own).unwrap_or_default(),
         );
-        let longer = self
-            .oldest_unread()?
-            .and_then(|ms| settings::longer_retention(old, now_ms().saturating_sub(ms)));
-        wanted.extend(longer.map(|(_, ms)| (settings::RETENTION.into(), ms.to_string())));
+        let unread_ms = self.oldest_unread()?.map(|ms| now_ms().saturating_sub(ms));
+        let by_time = unread_ms.and_then(|age_ms| settings::keep_by_time(&mut wanted, old, age_ms));
         let topic = self
-            .prepare_topic(existing, settings::during_copy(&wanted))
+            .prepare_topic(existing, settings::during_copy(&wanted, old.held > 0))
             .await?;
-        let mut copies = Copies::of_topic(self.admin.clone(), name, self.args.overdue);
+        let mut copies = Copies::of_restored_topic(self.admin.clone(), name, self.args.overdue);
         if old.held > 0 {
             copies.skip_offsets(&self.source).await?;
         }
-        let (mut producer, mut delivered) = (Producer::open(&self.bootstrap, name, None).await?, 0);
-        for partition in self.partitions().filter(|_| !self.args.held_only) {
-            let from = copied_to.get(&partition).copied().unwrap_or(0);
-            delivered += records::copy(
-                (&self.source_records, &old.topic_id),
-                &mut producer,
-                partition,
-                from,
-            )
-            .await?;
-        }
+        let delivered = self.copy_delivered(&topic, copied_to).await?;
         self.place_groups().await?;
-        copies.copy_held(&self.source, &topic).await?;
-        self.set(settings::to_reset(&wanted), wanted).await?;
+        if old.held > 0 {
+            copies.copy_held(&self.source, &topic).await?;
+        }
+        let partitions = self.partition_states(&topic).await?;
+        let bytes = partitions.iter().map(|partition| partition.bytes).max();
+        let by_size = unread_ms
+            .and(bytes)
+            .and_then(|bytes| settings::keep_by_size(&mut wanted, old, bytes));
+        self.replace_settings(&topic, wanted).await?;
         let restored = Restored {
             topic: name.clone(),
             delivered,
             held: copies.copied(),
+            skipped: copies.skipped(),
             groups: self.groups.len(),
         };
         output::rows(format, &[restored])?;
-        if let Some((ms, _)) = longer {
+        for Raised {
+            name: setting,
+            usual,
+        } in by_time.into_iter().chain(by_size)
+        {
             output::warn(&format!(
-                "retention.ms is raised, so that the groups can read the records that they had left; afterwards, run chronosctl topic alter {name} -c retention.ms={ms}"
+                "{setting} is raised, so that the groups can read the records that they had left; afterwards, run chronosctl topic alter {name} -c {setting}={usual}"
             ));
         }
         Ok(copies.warn_of_left_out())
+    }
+
+    /// Copies the delivered records from these offsets on. Returns their number.
+    async fn copy_delivered(
+        &self,
+        topic: &pb::Topic,
+        from: &BTreeMap<i32, i64>,
+    ) -> anyhow::Result<usize> {
+        if self.args.held_only {
+            return Ok(0);
+        }
+        let old = &self.source.topic;
+        let mut originals = Originals {
+            records: &self.source_records,
+            topic_id: &old.topic_id,
+            redriven: pb::GetDeadLetterTopicResponse::default(),
+            reads_headers: settings::value(topic, settings::SCHEDULE_ENABLE) != Some("false"),
+        };
+        if settings::value(old, DEAD_LETTER_ENABLE)
+            .is_some_and(|value| value.eq_ignore_ascii_case("true"))
+        {
+            let mut client = GroupServiceClient::new(self.source.channel().clone())
+                .max_decoding_message_size(usize::MAX);
+            let states = client
+                .get_dead_letter_topic(pb::GetDeadLetterTopicRequest {
+                    topic: old.name.clone(),
+                })
+                .await;
+            originals.redriven = states.map_err(grpc::to_error)?.into_inner();
+        }
+        let (mut producer, mut count) =
+            (Producer::open(&self.bootstrap, &topic.name, None).await?, 0);
+        for partition in self.partitions() {
+            let from = from.get(&partition).copied().unwrap_or(0);
+            count += records::copy(&originals, &mut producer, partition, from).await?;
+        }
+        Ok(count)
     }
 
     /// Returns the lowest timestamp of the next records of the groups.
@@ -367,7 +416,7 @@ impl Restore<'_> {
                     .await
                     .map_err(grpc::to_error)?;
             }
-            self.set(Vec::new(), settings).await?;
+            self.replace_settings(existing, settings).await?;
         } else {
             let request = pb::CreateTopicRequest {
                 topic,
@@ -382,7 +431,10 @@ impl Restore<'_> {
             .context("the topic was deleted again")
     }
 
-    async fn set(&self, reset: Vec<String>, set: Values) -> anyhow::Result<()> {
+    /// Lets a topic have only these settings of its own.
+    async fn replace_settings(&self, topic: &pb::Topic, set: Values) -> anyhow::Result<()> {
+        let own = settings::own(topic).into_keys();
+        let reset = own.filter(|name| !set.contains_key(name)).collect();
         let request = pb::UpdateTopicConfigRequest {
             topic: self.args.name.clone(),
             set,

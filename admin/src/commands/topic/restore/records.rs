@@ -6,6 +6,7 @@ use std::borrow::Cow;
 
 use anyhow::{Context, ensure};
 use common::{applied, effect::Effect};
+use proto::admin::v1 as pb;
 use rdkafka::{Message, message::BorrowedMessage};
 
 use crate::{
@@ -80,26 +81,46 @@ impl Contents {
     }
 }
 
+/// The delivered records of the old topic.
+pub(super) struct Originals<'a> {
+    pub(super) records: &'a TopicReader,
+    pub(super) topic_id: &'a str,
+    /// These dead letters are left out, because their copies would be open again.
+    pub(super) redriven: pb::GetDeadLetterTopicResponse,
+    /// Whether the new topic reads headers. Otherwise it stores each record as it is.
+    pub(super) reads_headers: bool,
+}
+
 /// Returns the copy of a record. Its headers count as copied, so none acts again.
-fn copy_of<'a>(record: &'a BorrowedMessage<'_>, source_id: &str) -> anyhow::Result<Record<'a>> {
+fn copy_of<'a>(
+    record: &'a BorrowedMessage<'_>,
+    source: &Originals<'_>,
+) -> anyhow::Result<Record<'a>> {
     let all = record_headers::of(record)
         .with_context(|| format!("cannot read the headers at offset {}", record.offset()))?;
-    let kept = all.filter(|(name, _)| ![APPLIED, RESTORED_FROM].map(str::as_bytes).contains(name));
-    let mut headers = kept
+    let mut headers: Vec<_> = all
         .map(|(name, value)| (Cow::from(name), value.map(Cow::from)))
-        .collect::<Vec<_>>();
-    let commands = applied::COMMANDS.iter().filter_map(|(letter, name)| {
-        Some(applied::entry(
-            *letter,
-            record_headers::value(record, name)?,
-        ))
-    });
-    let commands = commands.flatten().collect::<Vec<_>>();
-    if !commands.is_empty() {
-        headers.push((APPLIED.as_bytes().into(), Some(commands.into())));
+        .collect();
+    let mut set = |name: &'static str, value: Vec<u8>| {
+        headers.retain(|(other, _)| *other != name.as_bytes());
+        headers.push((name.as_bytes().into(), Some(value.into())));
+    };
+    if source.reads_headers {
+        let commands = applied::COMMANDS.iter().filter_map(|(letter, name)| {
+            Some(applied::entry(
+                *letter,
+                record_headers::value(record, name)?,
+            ))
+        });
+        set(
+            APPLIED,
+            commands.chain([applied::RESTORED]).flatten().collect(),
+        );
     }
-    let original = format!("{source_id}/{}", record.offset()).into_bytes();
-    headers.push((RESTORED_FROM.as_bytes().into(), Some(original.into())));
+    set(
+        RESTORED_FROM,
+        format!("{}/{}", source.topic_id, record.offset()).into_bytes(),
+    );
     Ok(Record {
         key: record.key(),
         value: record.payload(),
@@ -110,26 +131,27 @@ fn copy_of<'a>(record: &'a BorrowedMessage<'_>, source_id: &str) -> anyhow::Resu
 
 /// Copies the records of a partition from an offset on. Returns their number.
 pub(super) async fn copy(
-    source: (&TopicReader, &str),
+    source: &Originals<'_>,
     producer: &mut Producer,
     partition: i32,
     from: i64,
 ) -> anyhow::Result<usize> {
-    let (source, source_id) = source;
-    let (mut records, mut count) = (source.read_from(partition, from), 0);
+    let (mut records, mut count) = (source.records.read_from(partition, from), 0);
     loop {
         let (mut originals, mut bytes) = (Vec::new(), 0);
         while originals.len() < RECORDS_AT_ONCE
             && bytes < BYTES_AT_ONCE
             && let Some(record) = records.next().transpose()?
         {
-            bytes += record.payload_len();
-            originals.push(record);
+            if !source.redriven.is_redriven(partition, record.offset()) {
+                bytes += record.payload_len();
+                originals.push(record);
+            }
         }
         if originals.is_empty() {
             return Ok(count);
         }
-        let copies = originals.iter().map(|record| copy_of(record, source_id));
+        let copies = originals.iter().map(|record| copy_of(record, source));
         let copies = copies.collect::<anyhow::Result<Vec<_>>>()?;
         let mut left = copies.as_slice();
         while !left.is_empty() {

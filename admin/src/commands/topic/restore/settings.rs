@@ -6,19 +6,31 @@ use proto::admin::v1 as pb;
 
 pub(super) type Values = BTreeMap<String, String>;
 
+/// A limit that nobody reaches, and that no user sets.
+const NO_LIMIT: &str = "9223372036854775806";
 /// With these values, a topic stores each record as it is. A copy is not compressed, and has further headers.
-const DURING_COPY: [(&str, &str); 5] = [
+const DURING_COPY: [(&str, &str); 6] = [
     ("chronos.copied.headers", "ignore"),
     ("max.message.bytes", "104857599"),
     ("message.timestamp.type", "CreateTime"),
-    ("message.timestamp.before.max.ms", "9223372036854775807"),
-    ("message.timestamp.after.max.ms", "9223372036854775807"),
+    ("message.timestamp.before.max.ms", NO_LIMIT),
+    ("message.timestamp.after.max.ms", NO_LIMIT),
+    (RETENTION_BYTES, NO_LIMIT),
 ];
-/// Held records are copied with message ids, which the value 0 turns off.
-const DEDUP_WINDOW: &str = "chronos.dedup.window.ms";
-pub(super) const RETENTION: &str = "retention.ms";
+/// With these values, a topic takes no copies of held records.
+const AGAINST_HELD: [(&str, &str); 2] =
+    [("chronos.dedup.window.ms", "0"), (SCHEDULE_ENABLE, "false")];
+pub(super) const SCHEDULE_ENABLE: &str = "chronos.schedule.enable";
+const RETENTION_MS: &str = "retention.ms";
+const RETENTION_BYTES: &str = "retention.bytes";
 /// Groups get at least this time to read the records that they had left.
 const READING_MS: i64 = 3_600_000;
+
+/// Returns the value of a setting, whatever its source is.
+pub(super) fn value<'a>(topic: &'a pb::Topic, name: &str) -> Option<&'a str> {
+    let setting = topic.settings.iter().find(|setting| setting.name == name)?;
+    setting.value.as_deref().map(str::trim)
+}
 
 /// Returns the settings that were set for a topic.
 pub(super) fn own(topic: &pb::Topic) -> Values {
@@ -31,9 +43,9 @@ pub(super) fn own(topic: &pb::Topic) -> Values {
 }
 
 /// Returns the settings for the copy, given those that the topic has in the end.
-pub(super) fn during_copy(wanted: &Values) -> Values {
+pub(super) fn during_copy(wanted: &Values, has_held: bool) -> Values {
     let mut values = wanted.clone();
-    values.retain(|name, value| name != DEDUP_WINDOW || value.trim() != "0");
+    values.retain(|name, value| !(has_held && AGAINST_HELD.contains(&(name, value.trim()))));
     values.extend(DURING_COPY.map(|(name, value)| (name.into(), value.into())));
     values
 }
@@ -46,21 +58,42 @@ pub(super) fn wanted(backup: Values, mut existing: Values) -> Values {
     existing
 }
 
-/// Returns the settings that return to their defaults after the copy.
-pub(super) fn to_reset(wanted: &Values) -> Vec<String> {
-    let names = DURING_COPY.iter().map(|(name, _)| (*name).to_owned());
-    names.filter(|name| !wanted.contains_key(name)).collect()
+/// A limit of retention that is raised, because it would remove records that groups have not read.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Raised {
+    pub(super) name: &'static str,
+    pub(super) usual: i64,
 }
 
-/// Returns the retention of a topic, and a longer one if an unread record of this age would expire too soon.
-pub(super) fn longer_retention(topic: &pb::Topic, age_ms: i64) -> Option<(i64, i64)> {
-    let setting = topic
-        .settings
-        .iter()
-        .find(|setting| setting.name == RETENTION)?;
-    let ms: i64 = setting.value.as_ref()?.trim().parse().ok()?;
-    let expires_soon = ms >= 0 && ms.saturating_sub(age_ms) < READING_MS;
-    expires_soon.then(|| (ms, age_ms.max(0).saturating_add(ms.max(READING_MS))))
+/// Raises a limit if it is below `needed`. Without a value in `wanted`, the topic has that of the `old` one.
+fn raise(
+    wanted: &mut Values,
+    old: &pb::Topic,
+    name: &'static str,
+    needed: i64,
+    raised: i64,
+) -> Option<Raised> {
+    let usual = wanted
+        .get(name)
+        .map(|value| value.trim())
+        .or_else(|| value(old, name));
+    let usual = usual?
+        .parse()
+        .ok()
+        .filter(|usual| (0..needed).contains(usual))?;
+    wanted.insert(name.into(), raised.to_string());
+    Some(Raised { name, usual })
+}
+
+/// Keeps an unread record of this age for another hour.
+pub(super) fn keep_by_time(wanted: &mut Values, old: &pb::Topic, age_ms: i64) -> Option<Raised> {
+    let needed = age_ms.max(0).saturating_add(READING_MS);
+    raise(wanted, old, RETENTION_MS, needed, needed)
+}
+
+/// Keeps a partition of this size.
+pub(super) fn keep_by_size(wanted: &mut Values, old: &pb::Topic, bytes: i64) -> Option<Raised> {
+    raise(wanted, old, RETENTION_BYTES, bytes, -1)
 }
 
 #[cfg(test)]
@@ -78,46 +111,47 @@ mod tests {
     fn a_second_run_ends_with_the_settings_of_the_first() {
         let backup = values(&[
             ("message.timestamp.type", "LogAppendTime"),
-            (DEDUP_WINDOW, "0"),
-            (RETENTION, "5"),
+            (SCHEDULE_ENABLE, "false"),
+            (RETENTION_MS, "5"),
         ]);
         let first = wanted(
             backup.clone(),
-            values(&[(RETENTION, "9"), ("segment.ms", "7")]),
+            values(&[(RETENTION_MS, "9"), (RETENTION_BYTES, "-1")]),
         );
-        assert_eq!(
-            (first[RETENTION].as_str(), first["segment.ms"].as_str()),
-            ("5", "7")
-        );
-        let interrupted = during_copy(&first);
+        assert_eq!([&first[RETENTION_MS], &first[RETENTION_BYTES]], ["5", "-1"]);
+        let interrupted = during_copy(&first, true);
         assert!(
             interrupted["message.timestamp.type"] == "CreateTime"
-                && !interrupted.contains_key(DEDUP_WINDOW)
+                && !interrupted.contains_key(SCHEDULE_ENABLE)
         );
-        assert_eq!(wanted(backup, interrupted), first);
-        assert_eq!(to_reset(&first).len(), DURING_COPY.len() - 1);
+        assert_eq!(
+            wanted(backup.clone(), interrupted),
+            wanted(backup, Values::new())
+        );
+        assert!(during_copy(&first, false).contains_key(SCHEDULE_ENABLE));
     }
 
     #[test]
-    fn unread_records_stay_for_an_hour() {
-        let longer = |ms: i64, age_ms| {
-            let setting = pb::Setting {
-                name: RETENTION.into(),
-                value: Some(ms.to_string()),
-                ..pb::Setting::default()
-            };
-            longer_retention(
-                &pb::Topic {
-                    settings: vec![setting],
-                    ..pb::Topic::default()
-                },
-                age_ms,
-            )
-        };
-        assert_eq!(
-            [longer(-1, 9), longer(2 * READING_MS, READING_MS)],
-            [None, None]
-        );
-        assert_eq!(longer(10, 50), Some((10, READING_MS + 50)));
+    fn only_a_limit_that_would_remove_unread_records_is_raised() {
+        let old = pb::Topic::default();
+        for (usual, raised) in [
+            (-1, None),
+            (READING_MS + 50, None),
+            (10, Some(READING_MS + 50)),
+        ] {
+            let mut wanted = values(&[
+                (RETENTION_MS, &usual.to_string()),
+                (RETENTION_BYTES, &usual.to_string()),
+            ]);
+            assert_eq!(
+                keep_by_time(&mut wanted, &old, 50).map(|raised| raised.usual),
+                raised.map(|_| usual)
+            );
+            assert_eq!(wanted[RETENTION_MS], raised.unwrap_or(usual).to_string());
+            assert_eq!(
+                keep_by_size(&mut wanted, &old, 11).is_some(),
+                raised.is_some()
+            );
+        }
     }
 }

@@ -91,7 +91,9 @@ impl SideNode {
         let folder = WorkFolder(path);
 
         let mut restore = chronosdb(&folder.0)?;
-        restore.args(["restore", "--no-instructions"]).args(options);
+        restore
+            .args(["restore", "--for-topic-restore"])
+            .args(options);
         let is_restored = spawn(restore.stdout(io::stderr()))?
             .0
             .wait()

@@ -220,6 +220,11 @@ impl Bucket {
         }
     }
 
+    /// Returns an object if the bucket gives it at once.
+    pub(crate) async fn try_read(&self, name: &str) -> Option<Bytes> {
+        self.download(name).await.ok()?
+    }
+
     pub(crate) async fn has(&self, name: &str) -> anyhow::Result<bool> {
         let path = name.into();
         let head = || in_time(self.store.usual.head(&path).map(unless_missing)).boxed();

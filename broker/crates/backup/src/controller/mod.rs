@@ -98,13 +98,6 @@ pub(crate) struct Controller {
     status: Status,
 }
 
-fn can_continue(generation: &Generation) -> bool {
-    let why = generation.damage.as_ref();
-    let why = why.or(generation.replaced_by_copy.as_ref());
-    why.inspect(|why| warn!(why, "a generation of the backup cannot be continued"))
-        .is_none()
-}
-
 fn problem_with_progress(generation: &Generation) -> Option<String> {
     let (why, done, total) = (
         generation.problem()?,
@@ -122,8 +115,14 @@ fn problem_with_progress(generation: &Generation) -> Option<String> {
 async fn read_open(bucket: &Bucket, names: &[GenerationName]) -> anyhow::Result<Vec<Generation>> {
     let mut open = Vec::new();
     for name in names.iter().rev() {
-        let generation = Generation::read(bucket, name.clone()).await?;
-        if !can_continue(&generation) || bucket.has(&name.loss_note()).await? {
+        let mut generation = Generation::read(bucket, name.clone()).await?;
+        if bucket.has(&name.loss_note()).await? {
+            generation
+                .loss
+                .get_or_insert_with(|| format!("{} notes a loss", name.loss_note()));
+        }
+        if let Some(why) = &generation.damage {
+            warn!(why, "a generation of the backup cannot be continued");
             break;
         }
         if generation.is_complete() {
@@ -162,13 +161,15 @@ impl Controller {
                 "the generation {name} has vanished from backup.url; mount the folder or return its objects, or give it up with chronosctl backup now --full"
             )
         });
+        let stuck = self.scrub.as_ref().and_then(|scrub| scrub.stuck.as_ref());
         let problems = vanished
             .iter()
+            .chain(stuck)
             .chain(&self.failure)
             .map(String::as_str)
             .collect::<Vec<_>>();
         Status {
-            is_late: self.status.is_late || vanished.is_some(),
+            is_late: self.status.is_late || vanished.is_some() || stuck.is_some(),
             problem: (!problems.is_empty()).then(|| problems.join("; ")),
             ..self.status.clone()
         }
@@ -266,8 +267,11 @@ impl Controller {
         Ok(is_behind)
     }
 
+    /// Returns the newest generation with a complete point, unless it has lost an object.
     fn newest_complete(&self) -> Option<&Generation> {
-        self.open.first().filter(|open| open.is_complete())
+        self.open
+            .first()
+            .filter(|open| open.is_complete() && open.loss.is_none())
     }
 
     /// Notes whether the bucket lacks the generation that the cluster knows.
@@ -323,22 +327,23 @@ impl Controller {
     }
 
     fn grant_scrub(&mut self, facts: &Facts) {
-        let Some(newest) = self.open.first().filter(|open| open.is_complete()) else {
-            self.scrub = None;
-            return;
-        };
-        self.scrub.take_if(|scrub| scrub.generation != newest.name);
-        let new = || Scrub::new(newest.name.clone(), facts.bytes_per_second);
-        self.scrub.get_or_insert_with(new).grant(newest);
+        let before = self.scrub.take();
+        self.scrub = self.newest_complete().map(|newest| {
+            let same = before.filter(|scrub| scrub.generation == newest.name);
+            let mut scrub =
+                same.unwrap_or_else(|| Scrub::new(newest.name.clone(), facts.bytes_per_second));
+            scrub.grant(newest);
+            scrub
+        });
     }
 
-    /// Reads a part of the newest complete generation, and ends that if an object is lost. Returns why.
+    /// Reads a part of the newest complete generation, and notes if an object is lost. Returns why.
     async fn scrub_step(
         &mut self,
         bucket: &Bucket,
         now: TimestampMs,
     ) -> anyhow::Result<Option<String>> {
-        let (Some(scrub), Some(newest)) = (&mut self.scrub, self.open.first()) else {
+        let (Some(scrub), Some(newest)) = (&mut self.scrub, self.open.first_mut()) else {
             return Ok(None);
         };
         let Some(why) = scrub.step(bucket, newest).await? else {
@@ -351,9 +356,12 @@ impl Controller {
             bucket
                 .put(&newest.name.loss_note(), why.clone().into())
                 .await?;
+            // Until its successor is complete, it has the newest records of the other partitions.
+            newest.loss = Some(why.clone());
+        } else {
+            self.open.remove(0);
         }
-        warn!(why, "a generation of the backup cannot be continued");
-        self.open.remove(0);
+        warn!(why, "a generation of the backup is damaged");
         self.scrub = None;
         self.losses.push(now);
         self.note_point();
@@ -377,14 +385,15 @@ impl Controller {
         facts: &Facts,
         last: Option<&GenerationName>,
     ) -> anyhow::Result<Option<GenerationName>> {
-        self.losses.retain(|at| facts.now.0 - at.0 < DAY_MS);
-        ensure!(
-            self.losses.len() < FULL_COPIES_MAX || self.wants_full || !self.open.is_empty(),
-            "{FULL_COPIES_MAX} generations were damaged within a day, as the log shows; repair the bucket, and run chronosctl backup now --full"
-        );
-        let Some(why) = self.why_full_copy(facts.now, facts.full_interval_ms) else {
+        let is_wanted = mem::take(&mut self.wants_full);
+        let Some(why) = self.why_full_copy(facts, is_wanted) else {
             return Ok(None);
         };
+        self.losses.retain(|at| facts.now.0 - at.0 < DAY_MS);
+        ensure!(
+            self.losses.len() < FULL_COPIES_MAX || is_wanted,
+            "{FULL_COPIES_MAX} generations were damaged within a day, as the log shows; repair the bucket, and run chronosctl backup now --full"
+        );
         let name = GenerationName {
             cluster: facts.cluster_id.clone(),
             // The order of the names must not depend on the clock.
@@ -415,13 +424,13 @@ impl Controller {
         self.status.point = newest.and_then(|open| open.complete_points().next_back());
     }
 
-    fn why_full_copy(&mut self, now: TimestampMs, interval_ms: i64) -> Option<&'static str> {
-        let is_wanted = mem::take(&mut self.wants_full);
+    fn why_full_copy(&self, facts: &Facts, is_wanted: bool) -> Option<&'static str> {
         match self.open.last() {
             None => Some("there is no generation to continue"),
             Some(last) if !last.is_complete() => None,
+            Some(last) if last.loss.is_some() => Some("the generation is damaged"),
             Some(_) if is_wanted => Some("an operator has asked for it"),
-            Some(last) if now.0 - last.name.began.0 >= interval_ms => {
+            Some(last) if facts.now.0 - last.name.began.0 >= facts.full_interval_ms => {
                 Some("backup.full.interval.ms has passed")
             }
             Some(last) => (last.bytes / GROWTH_MAX > last.log_bytes().max(LOG_BYTES_MIN))

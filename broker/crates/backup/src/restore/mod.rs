@@ -78,7 +78,7 @@ impl Plan {
         if let Some(why) = generation.damage {
             bail!(why);
         }
-        let by_copy = generation.replaced_by_copy.iter();
+        let by_copy = generation.loss.iter();
         warnings.extend(by_copy.map(|why| format!("{why}; its copy is intact")));
         let image = &mut generation.metadata.image;
         if let Some(topic) = &choice.topic {
@@ -150,21 +150,21 @@ impl Plan {
     }
 
     /// Fails unless the damage costs nothing, or the restore may be partial.
-    fn accept(&self, damage: Damage) -> anyhow::Result<Damage> {
-        if damage.ended.is_empty() || self.choice.allows_partial {
+    fn accept(&self, mut damage: Damage) -> anyhow::Result<Damage> {
+        if damage.ended.is_empty() {
             return Ok(damage);
         }
-        let earlier = (damage.first_point).and_then(|number| {
+        let without = |number| {
             self.catalog
                 .options_without(&self.choice, &self.generation.name, number)
-        });
-        let earlier = earlier
-            .map(|options| format!("\nFor the last point without this damage, add {options}"));
-        bail!(
-            "{}\nTo restore all that is intact, add --allow-partial{}",
-            damage.lines().join("\n"),
-            earlier.unwrap_or_default()
-        )
+        };
+        damage.earlier = damage.first_point.and_then(without);
+        ensure!(
+            self.choice.allows_partial,
+            "{}\nto restore all that is intact, add --allow-partial",
+            damage.lines().join("\n")
+        );
+        Ok(damage)
     }
 
     /// Returns the folder in which restores claim their numbers.

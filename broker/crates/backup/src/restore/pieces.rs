@@ -12,8 +12,9 @@ use storage::units::Offset;
 
 use super::Plan;
 use crate::{
+    bucket,
     cuts::partition_name,
-    format::{Chain, Pack, Piece},
+    format::{Chain, Pack, Piece, Pieces},
     generation,
 };
 
@@ -27,17 +28,28 @@ pub struct Damage {
     pub packs: Vec<String>,
     /// The number of the point that has the first of them.
     pub(super) first_point: Option<usize>,
+    /// The options for the last point without the damage, if there is one.
+    pub(super) earlier: Option<String>,
     /// The partitions that end early, with the offsets that they lack.
     pub ended: Vec<(String, Range<Offset>)>,
 }
 
 impl Damage {
-    /// Returns a line for each pack and each partition.
+    /// Returns a line for each pack and each partition, and one about an earlier point.
     pub fn lines(&self) -> Vec<String> {
         let ended = self.ended.iter().map(|(name, Range { start, end })| {
             format!("partition {name} ends at offset {start} instead of {end}")
         });
-        self.packs.iter().cloned().chain(ended).collect()
+        let earlier = self
+            .earlier
+            .iter()
+            .map(|options| format!("for the last point without this damage, add {options}"));
+        self.packs
+            .iter()
+            .cloned()
+            .chain(ended)
+            .chain(earlier)
+            .collect()
     }
 }
 
@@ -55,6 +67,32 @@ impl Plan {
         })
     }
 
+    /// Reads a pack. A partial restore gives it up if the bucket has failed for the whole wait, and still gives another pack.
+    async fn read_pack(&self, pack: &Pack) -> anyhow::Result<Pieces> {
+        let generation = &self.generation.name;
+        let error = match generation::read_pack(&self.bucket, generation, pack).await {
+            Err(error) if self.choice.allows_partial && !bucket::is_refusal(&error) => error,
+            result => return result,
+        };
+        let name = generation.pack(pack);
+        let mut others = self.packs().map(|(_, other)| generation.pack(other));
+        if let Some(other) = others.find(|other| *other != name)
+            && self.bucket.try_read(&other).await.is_some()
+        {
+            // The outage may have ended just now.
+            return Ok(match self.bucket.try_read(&name).await {
+                Some(content) => pack.split(&name, content),
+                None => Pieces {
+                    loss: Some(format!(
+                        "{name} is unreadable, unlike other packs: {error:#}"
+                    )),
+                    ..Pieces::default()
+                },
+            });
+        }
+        Err(error)
+    }
+
     /// Passes on the pieces of each chain up to its first gap. With `stops_at_gap`, the result names only the first gaps that are found.
     pub(crate) async fn read(
         &self,
@@ -63,13 +101,7 @@ impl Plan {
         mut take: impl FnMut(&Chain, Piece, Bytes) -> anyhow::Result<()>,
     ) -> anyhow::Result<Damage> {
         let (name, chains) = (&self.generation.name, &self.generation.chains);
-        let read = |(number, pack)| async move {
-            (
-                number,
-                pack,
-                generation::read_pack(&self.bucket, name, pack).await,
-            )
-        };
+        let read = |(number, pack)| async move { (number, pack, self.read_pack(pack).await) };
         let mut packs = stream::iter(self.packs()).map(read).buffered(READS_AT_ONCE);
         let (mut ends, mut with_gap) = (BTreeMap::new(), BTreeSet::new());
         let (mut damage, mut done) = (Damage::default(), 0);

@@ -82,7 +82,7 @@ async fn a_bucket_that_only_lists_has_lost_nothing() {
             cluster.store.heal();
             // Objects that are refused while others are read have been archived.
             if fault == Fault::Outage || part != "/packs/" {
-                assert!(!is_complete && cluster.round(&mut controller).await);
+                assert!(is_complete == (part == "/packs/") && cluster.round(&mut controller).await);
                 assert_eq!(
                     controller.status().generations,
                     generations,
@@ -93,6 +93,35 @@ async fn a_bucket_that_only_lists_has_lost_nothing() {
                 assert_ne!(controller.status().generations, generations);
             }
         }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_object_that_always_fails_stops_no_point_and_is_reported() {
+    for folder in ["/packs/", "/points/00000001"] {
+        let cluster = TestCluster::new();
+        let mut controller = cluster.with_rounds(3).await;
+        let failing = cluster.store.names(folder).await.remove(0);
+        cluster
+            .store
+            .fail(move |_, path| (path == failing).then_some(Fault::Outage));
+        for _ in 0..70 {
+            assert!(cluster.round(&mut controller).await);
+            sleep(Duration::from_mins(1)).await;
+        }
+        let (status, is_pack) = (controller.status(), folder == "/packs/");
+        assert_eq!((status.is_late, status.generations.len()), (is_pack, 1));
+        let choice = Choice {
+            allows_partial: true,
+            ..Choice::default()
+        };
+        let plan = Plan::new(cluster.bucket(), choice).await.unwrap();
+        assert_eq!(
+            cluster.units_of(&plan).await.unwrap().1.packs.len(),
+            usize::from(is_pack)
+        );
+        controller.request_full(cluster.now()).unwrap();
+        assert!(cluster.round(&mut controller).await && !controller.status().is_late);
     }
 }
 
@@ -117,6 +146,16 @@ async fn each_damaged_or_missing_object_begins_a_full_copy() {
         }
         assert!(cluster.round(&mut controller).await, "{name}");
         assert_eq!(cluster.restorable().await, [4, 4]);
+        let damaged = &controller.status().generations[0];
+        let has_next_point = !cluster
+            .store
+            .names(&format!("{damaged}/points/00000003"))
+            .await
+            .is_empty();
+        assert!(
+            has_next_point,
+            "it gets points until the full copy is complete"
+        );
         // The next controller continues the new generation.
         let status = cluster.with_rounds(1).await.status();
         assert_eq!(

@@ -13,6 +13,7 @@ const PARTIAL: Choice = Choice {
     allows_partial: true,
     topic: None,
     except_id: None,
+    needs_unique_topic: false,
 };
 
 /// Returns the name of the pack of a point.
@@ -40,7 +41,9 @@ async fn refusal(cluster: &TestCluster, bucket: Bucket) -> String {
 /// Returns the choice that a message advises.
 fn advised(message: &str) -> Option<Choice> {
     let (from, at) = message.split_once("add --from ")?.1.split_once(" --at ")?;
-    let at = Some(TimestampMs(at.parse::<When>().unwrap().ms()));
+    let at = Some(TimestampMs(
+        at.lines().next()?.parse::<When>().unwrap().ms(),
+    ));
     Some(Choice {
         at,
         from: Some(from.into()),

@@ -400,8 +400,7 @@ impl LedPartition {
     /// Returns about how many bytes the last `records` of the log have.
     pub(super) fn bytes_of(&self, records: i64) -> i64 {
         let log = self.partition.log();
-        let all = (log.offsets().log_end.0 - log.first_kept().0).max(1);
-        let bytes = i128::from(log.size_bytes()) * i128::from(records.min(all)) / i128::from(all);
+        let bytes = log.bytes_from(log.offsets().log_end.plus(-records));
         bytes.try_into().unwrap_or(i64::MAX)
     }
 

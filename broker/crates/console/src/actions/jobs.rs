@@ -3,10 +3,7 @@
 use maud::{Markup, html};
 use proto::{admin::v1 as pb, time::timestamp};
 
-use super::{
-    plan::{Done, Plan},
-    topics::offsets_of,
-};
+use super::plan::{Done, Plan};
 use crate::{
     Error, Link, Result, Visit,
     command::Command,
@@ -95,7 +92,7 @@ pub(super) async fn replay(visit: &Visit) -> Result<Plan> {
         .unwrap_or_else(|_| format!("replay-{}", times.format(times.now, "%Y%m%d-%H%M%S%.3f")));
     let summary = html! {
         p {
-            "This copies up to " strong { (counted(offsets_of(&estimate), "record")) } " (" (bytes(estimate.bytes)) ") from "
+            "This copies up to " strong { (counted(estimate.records, "record")) } " (" (bytes(estimate.bytes)) ") from "
             (topic_link(&topic)) " into " (topic_link(&into)) ", each once."
         }
         @if let Some(from) = from { p { "It begins at " (times.show_relative(from)) "." } }

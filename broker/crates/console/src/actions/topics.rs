@@ -63,15 +63,6 @@ pub(super) async fn create(visit: &Visit) -> Result<Plan> {
     ))
 }
 
-/// Returns the number of offsets of an estimate. Its number of records can be too small.
-pub(super) fn offsets_of(estimate: &pb::EstimateReplayResponse) -> i64 {
-    let lengths = estimate
-        .offsets
-        .iter()
-        .map(|range| range.end_offset() - range.start_offset);
-    lengths.map(|length| length.max(0)).sum()
-}
-
 /// Returns the most records that a topic can have before a time; `None` if the user may not read the topic.
 pub(super) async fn records_before(visit: &Visit, topic: &str, end: Option<i64>) -> Option<i64> {
     let range = pb::ReplayRange {
@@ -84,7 +75,7 @@ pub(super) async fn records_before(visit: &Visit, topic: &str, end: Option<i64>)
         ..Default::default()
     };
     let estimate = visit.api.replay().estimate_replay(request).await.ok()?;
-    Some(offsets_of(estimate.get_ref()))
+    Some(estimate.get_ref().records)
 }
 
 pub(super) async fn delete(visit: &Visit) -> Result<Plan> {

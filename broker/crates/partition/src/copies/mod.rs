@@ -128,6 +128,8 @@ pub struct CopyTarget<'a> {
     pub hash: MessageIdHash,
     /// The keys of recurring schedules in other partitions of the topic.
     pub held_elsewhere: HashSet<Bytes>,
+    /// Only a record below this offset can be an original that its producer has sent again.
+    pub resent_below: Offset,
     /// The rule for records whose time has passed.
     pub overdue: Overdue,
     /// Whether the records are only counted.
@@ -229,7 +231,7 @@ impl CopyTarget<'_> {
         for copy in copies {
             let key = copy.held.schedule_key();
             let cancel = key.zip(copy.cancelled_at);
-            let count = if copy.is_duplicate(&taken) {
+            let count = if copy.is_duplicate(&taken, self.resent_below) {
                 &mut counts.duplicate
             } else if let Some(key) = key
                 && (cancel.is_some_and(|(key, at)| history.has_changed(key, at))

@@ -56,9 +56,14 @@ pub(super) struct RecordCopy {
 
 impl RecordCopy {
     /// Returns whether the partition has had a copy, or the producer has sent the record again. `taken` has the offsets of [`Self::known_ids`].
-    pub(super) fn is_duplicate(&self, taken: &HashMap<MessageId, Offset>) -> bool {
+    pub(super) fn is_duplicate(
+        &self,
+        taken: &HashMap<MessageId, Offset>,
+        resent_below: Offset,
+    ) -> bool {
         let resent_at = self.resent_id.and_then(|id| taken.get(&id).copied());
-        resent_at > self.cancelled_at || self.ids.iter().any(|id| taken.contains_key(id))
+        resent_at.filter(|at| *at < resent_below) > self.cancelled_at
+            || self.ids.iter().any(|id| taken.contains_key(id))
     }
 
     /// Returns the message ids that can make the copy a duplicate.

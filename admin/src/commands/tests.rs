@@ -16,6 +16,7 @@ topic create | name partitions replication-factor config | | t
 topic list | internal | |
 topic describe | name | | t
 topic delete | names dry-run | | t
+topic restore | name node-config backup at from allow-partial wait merge held-only overdue work-dir | | t
 topic alter | name config reset dry-run | | t -c a=b
 topic grow | name partitions dry-run | | t 2
 topic trim | name partition before dry-run | | t -p 0 --before 1

@@ -104,7 +104,7 @@ async fn an_object_that_always_fails_stops_no_point_and_is_reported() {
         let failing = cluster.store.names(folder).await.remove(0);
         cluster
             .store
-            .fail(move |_, path| (path == failing).then_some(Fault::Outage));
+            .fail(move |verb, path| (verb == "get" && path == failing).then_some(Fault::Outage));
         for _ in 0..70 {
             assert!(cluster.round(&mut controller).await);
             sleep(Duration::from_mins(1)).await;

@@ -1,5 +1,7 @@
 //! Arguments of the form `KEY=VALUE`.
 
+use std::collections::BTreeSet;
+
 use security::client_settings::without_secret;
 
 /// Splits an argument at the first `=`.
@@ -11,6 +13,20 @@ pub(crate) fn key_value(text: &str) -> Result<(String, String), String> {
         .filter(|(key, _)| !key.is_empty())
         .map(|(key, value)| (key.to_owned(), value.to_owned()))
         .ok_or_else(|| format!("'{}' is not NAME=VALUE", without_secret(text)))
+}
+
+/// Refuses a setting that is given twice: only one of the values could take effect.
+pub(crate) fn refuse_repeated<'a>(
+    settings: impl IntoIterator<Item = &'a String>,
+) -> anyhow::Result<()> {
+    let mut named = BTreeSet::new();
+    for setting in settings {
+        anyhow::ensure!(
+            named.insert(setting),
+            "{setting} is given twice: remove one"
+        );
+    }
+    Ok(())
 }
 
 #[cfg(test)]

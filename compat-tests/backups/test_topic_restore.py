@@ -55,7 +55,7 @@ def test_a_topic_returns_with_its_settings_records_and_groups(scratch: Path) -> 
         assert work(node, 1) == ["done"]
         [done] = read_all(node.kafka, "t").values()
         # It is delivered long before the time in its header.
-        send(node, "t", {"fired": {"chronos-deliver-at": str(now_ms() + 86_400_000)}, "held": {**LATER, KEY: "k"}})
+        send(node, "t", {"fired": {"chronos-deliver-at": str(now_ms() + 86_400_000)}, "held": {**LATER, KEY: "k", ID: "h"}})
         run(node, "fire", "t", "-p", "0", "1")
         wait_until("the delivery", lambda: "fired" in values(node, "t"), WAIT_S)
         ctl(node, "group", "seek", "reader", "-t", "t", "--to", "latest")
@@ -75,7 +75,8 @@ def test_a_topic_returns_with_its_settings_records_and_groups(scratch: Path) -> 
         assert restore(node, scratch) == {"topic": "t", "delivered": 4, "held": 2, "skipped": 0, "groups": 2}
         assert state() == before and node.ctl("schedule", "get", "-t", "t", "-p", "0", "2").returncode
         assert sorted(work(node, 3)) == ["fired", "other", "unread"]
-        assert "--merge" in refusal(node)
+        send(node, "t", {"sent again": {ID: "a"}, "held again": {**LATER, ID: "h"}})
+        assert state() == before and "--merge" in refusal(node)
         back_up(node)
         assert restore(node, scratch, "--merge") == {"topic": "t", "delivered": 0, "held": 0, "skipped": 2, "groups": 2} and state() == before
 
@@ -110,6 +111,22 @@ def test_a_merge_skips_and_repeats_nothing_or_is_refused(scratch: Path) -> None:
         back_up(node)
         ctl(node, "topic", "delete", "t")
         assert "2 deleted topics named t" in refusal(node)
+
+
+def test_a_restore_takes_no_free_id_and_moves_no_key(scratch: Path) -> None:
+    with new_node(scratch, folder_settings(scratch)) as node:
+        create_topic(node.kafka, "t", 2)
+        send_all(node.kafka, "t", ["without a key"], headers={ID: "free"})
+        ctl(node, "dedup", "forget", "t", "free")
+        ctl(node, "topic", "alter", "t", "-c", "cleanup.policy=compact")
+        back_up(node)
+        ctl(node, "topic", "delete", "t")
+        create_topic(node.kafka, "t")
+        assert "chronosctl topic grow t 2" in refusal(node, "--merge")
+        ctl(node, "topic", "grow", "t", 2)
+        restore(node, scratch, "--merge")
+        send(node, "t", {"new": {ID: "free"}})
+        assert values(node, "t") == ["without a key", "new"] and "compact" in str(own_settings(node))
 
 
 def test_a_copy_from_a_side_node_reaches_the_work_queue(scratch: Path) -> None:

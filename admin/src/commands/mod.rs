@@ -15,6 +15,7 @@ mod dlq;
 mod docs;
 mod forward;
 mod group;
+mod hangup;
 mod kubernetes;
 mod list_file;
 mod outcome;

@@ -15,10 +15,10 @@ use security::{
 };
 use serde::Serialize;
 
-use super::{confirm, topic::refuse_repeated};
+use super::confirm;
 use crate::{
     endpoint::Endpoint,
-    key_value::key_value,
+    key_value::{key_value, refuse_repeated},
     wire::{self, Cluster, Code, Connection},
 };
 

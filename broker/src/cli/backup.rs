@@ -19,8 +19,6 @@ use tokio::{runtime::Runtime, time::Instant};
 const PROGRESS_EVERY: Duration = Duration::from_secs(5);
 /// The interval at which it reports that it waits for the bucket.
 const OUTAGE_EVERY: Duration = Duration::from_secs(15);
-/// The consequences of a partition that is older than the others.
-const RETURNING: &str = "Records that were cancelled or delivered since can return there, so check them with chronosctl schedule list before you resume deliveries. In __consumer_offsets and __share_group_state, groups go back or lose their places.";
 
 /// A command about backups.
 #[derive(Debug, Subcommand)]
@@ -68,7 +66,7 @@ pub struct RestoreArgs {
     /// The number of this restore, for a read-only bucket: higher than that of each earlier restore of the cluster [default: the next one in the bucket]
     #[arg(long, value_name = "NUMBER", conflicts_with_all = ["drill", "topic", "dry_run"])]
     restore_number: Option<i32>,
-    /// How long to wait for a bucket that is unreachable, overloaded or failing
+    /// How long to wait for a bucket that is unreachable, overloaded or failing. A request without a response fails after a minute
     #[arg(long, value_name = "DURATION", default_value = "15m", value_parser = time::span)]
     wait: Duration,
     /// Print no instructions, and do not choose between deleted topics with the same name
@@ -147,7 +145,7 @@ pub fn restore(config: &Config, args: &RestoreArgs) -> anyhow::Result<()> {
     let on_read = progress.begin(plan.bytes());
     if args.dry_run {
         let damage = runtime.block_on(plan.verify(on_read))?;
-        warn_of(&damage);
+        warn_of(&damage, args);
         output::text(if damage.ended.is_empty() {
             "all its data is valid; nothing was written"
         } else {
@@ -164,7 +162,7 @@ pub fn restore(config: &Config, args: &RestoreArgs) -> anyhow::Result<()> {
     };
     let now = TimestampMs(time::now_ms());
     let restored = runtime.block_on(Box::pin(plan.restore(config, purpose, now, on_read)))?;
-    warn_of(&restored.damage);
+    warn_of(&restored.damage, args);
     if !args.for_topic_restore {
         print_instructions(config, purpose, restored);
     }
@@ -204,7 +202,8 @@ async fn find_point(
     if let Some(why) = plan.generation().problem() {
         output::warn(&format!("this point is partial: {why}"));
         output::warn(&format!(
-            "such partitions are as they were at their last upload. {RETURNING}"
+            "a partition that was offline or behind is as at its last upload. {}",
+            consequences(args)
         ));
     }
     for warning in &plan.warnings {
@@ -213,13 +212,23 @@ async fn find_point(
     Ok(plan)
 }
 
-fn warn_of(damage: &Damage) {
+/// Returns the consequences of partitions that are older than the others.
+fn consequences(args: &RestoreArgs) -> &'static str {
+    if args.for_topic_restore {
+        "Records that were cancelled or delivered since can return there, and groups can go back or lose their places."
+    } else {
+        "Records that were cancelled or delivered since can return there, so check them with chronosctl schedule list before you resume deliveries. In __consumer_offsets and __share_group_state, groups go back or lose their places. Such a group can skip to the end, so check chronosctl group describe, and run chronosctl group seek before you start it."
+    }
+}
+
+fn warn_of(damage: &Damage, args: &RestoreArgs) {
     for line in damage.lines() {
         output::warn(&line);
     }
     if !damage.ended.is_empty() {
         output::warn(&format!(
-            "these partitions lack all that was appended from there on, also old held records that were copied forward. {RETURNING}"
+            "these partitions lack all that was appended from there on, also old held records that were copied forward. {}",
+            consequences(args)
         ));
     } else if !damage.packs.is_empty() {
         output::warn("this point needs none of the damaged data");
@@ -275,12 +284,18 @@ impl Progress {
     fn begin(&self, total: u64) -> impl FnMut(u64) {
         let share = move |done| format!("{} of {}", size::bytes(done), size::bytes(total));
         self.0.lock().done = Some(share(0));
-        let (began, mut printed) = (Instant::now(), Instant::now());
+        // The speed is measured from this time and these bytes on.
+        let (mut began, mut done_before, mut printed) = (Instant::now(), 0, Instant::now());
         move |done| {
-            self.0.lock().done = Some(share(done));
-            if printed.elapsed() >= PROGRESS_EVERY {
+            let mut state = self.0.lock();
+            state.done = Some(share(done));
+            if state.outage_at.is_some_and(|at| at > began) {
+                (began, done_before) = (Instant::now(), done);
+                output::warn(&format!("{}; the restore continues", share(done)));
+            } else if printed.elapsed() >= PROGRESS_EVERY && began.elapsed() >= PROGRESS_EVERY {
                 printed = Instant::now();
-                let left = began.elapsed().as_secs().saturating_mul(total - done) / done.max(1);
+                let left = began.elapsed().as_secs().saturating_mul(total - done)
+                    / (done - done_before).max(1);
                 output::warn(&format!(
                     "{}, {} left",
                     share(done),

@@ -1,4 +1,7 @@
-"""The cluster is backed up. Points chosen at random have all earlier acks and whole transactions, and the last one has the topics of all loads."""
+"""The cluster is backed up. Points chosen at random have all earlier acks and whole transactions, and the last one has the topics of all loads.
+
+In the end, a topic is deleted, and returns from the backup.
+"""
 
 from __future__ import annotations
 
@@ -7,8 +10,8 @@ import subprocess
 import time
 from pathlib import Path
 
-from backups.ledger import Ledger
-from backups.steps import ctl, folder_settings, restored
+from backups.ledger import PARTITIONS, TRANSFERS, Ledger
+from backups.steps import ctl, folder_settings, restored, values
 from harness.node import Node
 
 from ..load import Load, show
@@ -64,7 +67,17 @@ class Backups(Load):
         if own != original:
             self.wrong(f"in {topic}, the restore also holds {sorted(own - original)[:3]}, and not {sorted(original - own)[:3]}")
 
+    def delete_and_restore(self) -> None:
+        node = self.world.cluster.controller()
+        before = [values(node, TRANSFERS, partition) for partition in PARTITIONS]
+        self.world.ctl("backup", "now")
+        self.world.cluster.delete_topic(TRANSFERS)
+        ctl(node, "topic", "restore", TRANSFERS, "--merge", "--work-dir", self.world.cluster.scratch)
+        if [values(node, TRANSFERS, partition) for partition in PARTITIONS] != before:
+            self.wrong(f"{TRANSFERS} has other records after its restore")
+
     def finish(self) -> None:
+        self.delete_and_restore()
         chosen = self.rng.sample(self.points, min(RESTORED, len(self.points)))
         for asked_at, point_ms in chosen:
             with self.restored(point_ms) as node:

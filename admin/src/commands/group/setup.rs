@@ -22,9 +22,9 @@ use super::{
 use crate::{
     commands::{
         settings::{self, SettingRow},
-        topic::{create_topic, refuse_repeated},
+        topic::create_topic,
     },
-    key_value::key_value,
+    key_value::{key_value, refuse_repeated},
     time,
     wire::{self, Cluster, Code},
 };

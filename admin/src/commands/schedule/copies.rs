@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep};
 use tonic::Code;
 
 use super::{client::Client, other_node::OtherNode};
-use crate::{grpc, time::millis};
+use crate::{grpc, record_headers::MESSAGE_ID, time::millis};
 
 /// The limits of a request: its records and their headers, and the bytes of a key or value.
 const ENTRIES_MAX: usize = 1_000;
@@ -257,6 +257,7 @@ impl Copies {
                 self.counts.duplicate += i64::try_from(duplicates)?;
                 for records in self.requests(page) {
                     let held = pb::HeldRecords {
+                        id_owners: self.id_owners(source, partition, &records).await?,
                         log_end_offset,
                         follow_delivered: self.follow_delivered,
                         ..source.with_topic(records)
@@ -266,6 +267,32 @@ impl Copies {
             }
         }
         Ok(())
+    }
+
+    /// Returns the schedule ids of the records whose copies keep their message ids, so that a restored topic knows them if they are sent again.
+    async fn id_owners(
+        &self,
+        source: &OtherNode,
+        partition: i32,
+        records: &[pb::ScheduledMessage],
+    ) -> anyhow::Result<Vec<i64>> {
+        let records = records.iter().filter(|_| self.follow_delivered);
+        let with_ids = records.filter_map(|record| {
+            let header = record
+                .headers
+                .iter()
+                .rfind(|header| header.key == MESSAGE_ID)?;
+            Some((record.schedule_id, header.value.as_deref()?))
+        });
+        let with_ids: Vec<_> = with_ids.collect();
+        let owners = source
+            .owners_of(partition, with_ids.iter().map(|(_, id)| *id))
+            .await;
+        let owners = owners.context(SOURCE_FAILED)?;
+        let own = with_ids
+            .iter()
+            .filter(|(record, id)| owners.get(*id) == Some(record));
+        Ok(own.map(|(record, _)| *record).collect())
     }
 
     /// Divides a page into the records of requests. Counts those that no request can have.

@@ -27,7 +27,7 @@ use self::{args::KeyChoice, by_key::Change, cancel::Records, client::Client};
 pub use self::{args::ScheduleCommand, filter::Filter, place::RecordChoice};
 pub(super) use self::{
     copies::{Copies, Overdue},
-    other_node::OtherNode,
+    other_node::{OtherNode, WITHOUT_IDS},
     repeat::Repeat,
 };
 use crate::{grpc, target::Target};

@@ -1,8 +1,14 @@
 //! Reads the held records of the node that `schedule copy --source` names.
 
-use std::{collections::HashSet, path::PathBuf};
+use std::{
+    collections::{HashMap, HashSet},
+    path::PathBuf,
+};
 
-use proto::admin::v1::{self as pb, topic_service_client::TopicServiceClient};
+use bytes::Bytes;
+use proto::admin::v1::{
+    self as pb, dedup_service_client::DedupServiceClient, topic_service_client::TopicServiceClient,
+};
 
 use super::{client::Client, place};
 use crate::{
@@ -12,6 +18,14 @@ use crate::{
     record_headers::MESSAGE_ID,
     target::{Named, Target},
 };
+
+/// With these values, a topic keeps no message ids, and so takes no copies of held records.
+pub(in crate::commands) const WITHOUT_IDS: [(&str, &str); 2] = [
+    ("chronos.dedup.window.ms", "0"),
+    ("chronos.schedule.enable", "false"),
+];
+/// A longer header is no message id.
+const ID_BYTES_MAX: usize = 256;
 
 /// A topic on another node.
 pub(in crate::commands) struct OtherNode {
@@ -68,6 +82,39 @@ impl OtherNode {
             records,
             ..pb::HeldRecords::default()
         }
+    }
+
+    pub(in crate::commands) fn keeps_ids(&self) -> bool {
+        let mut settings = self.topic.settings.iter();
+        !settings.any(|setting| WITHOUT_IDS.contains(&(&setting.name, setting.value().trim())))
+    }
+
+    /// Returns those of up to 10,000 message ids that are taken in a partition, each with the offset or the schedule id of its record.
+    pub(in crate::commands) async fn owners_of(
+        &self,
+        partition: i32,
+        ids: impl Iterator<Item = &[u8]>,
+    ) -> anyhow::Result<HashMap<Bytes, i64>> {
+        let message_ids: Vec<_> = ids
+            .filter(|id| (1..=ID_BYTES_MAX).contains(&id.len()))
+            .map(Bytes::copy_from_slice)
+            .collect();
+        if message_ids.is_empty() || !self.keeps_ids() {
+            return Ok(HashMap::new());
+        }
+        let request = pb::CheckMessageIdsRequest {
+            topic: self.topic.name.clone(),
+            partition,
+            message_ids,
+        };
+        let found = DedupServiceClient::new(self.channel.clone())
+            .check_message_ids(request)
+            .await;
+        let uses = found.map_err(grpc::to_error)?.into_inner().uses.into_iter();
+        let taken = uses.filter(|found| found.state() == pb::MessageIdState::Taken);
+        Ok(taken
+            .filter_map(|found| Some((found.message_id, found.offset?)))
+            .collect())
     }
 
     /// Returns the end of a partition's log. All its schedule ids are lower.

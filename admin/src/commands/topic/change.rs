@@ -12,7 +12,7 @@ use crate::{
     commands::confirm,
     endpoint::Endpoint,
     grpc::{self, Channel},
-    key_value::key_value,
+    key_value::{key_value, refuse_repeated},
     time::{self, When, millis},
 };
 
@@ -201,7 +201,7 @@ pub(super) async fn run(
             dry_run,
         } => {
             let set = config.iter().map(|(setting, _)| setting);
-            super::refuse_repeated(set.chain(&reset))?;
+            refuse_repeated(set.chain(&reset))?;
             refuse_unknown(&mut client, &name, &reset).await?;
             let request = pb::UpdateTopicConfigRequest {
                 topic: name,

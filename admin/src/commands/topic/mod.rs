@@ -11,10 +11,7 @@ pub(super) use change::Trimmed;
 pub(super) use lifecycle::{create_topic, timeout_ms};
 pub use restore::RestoreArgs as TopicRestoreArgs;
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    process::ExitCode,
-};
+use std::{collections::BTreeMap, process::ExitCode};
 
 use anyhow::ensure;
 use output::Format;
@@ -25,6 +22,7 @@ use super::settings;
 use crate::{
     endpoint::Endpoint,
     kafka::{self, TIMEOUT},
+    key_value::refuse_repeated,
     target::Target,
     wire::{self, Cluster},
 };
@@ -70,20 +68,6 @@ pub(super) async fn run(
         TopicCommand::Restore(args) => Box::pin(restore::run(target, format, args)).await,
         TopicCommand::Change(command) => change::run(&target.admin().await?, format, command).await,
     }
-}
-
-/// Refuses a setting that is given twice: only one of the values could take effect.
-pub(super) fn refuse_repeated<'a>(
-    settings: impl IntoIterator<Item = &'a String>,
-) -> anyhow::Result<()> {
-    let mut named = BTreeSet::new();
-    for setting in settings {
-        ensure!(
-            named.insert(setting),
-            "{setting} is given twice: remove one"
-        );
-    }
-    Ok(())
 }
 
 #[derive(Serialize)]

@@ -6,13 +6,12 @@ mod process;
 mod tries;
 mod warnings;
 
-use std::{ffi::OsString, fs, process::ExitCode, sync::Arc, time::Duration};
+use std::{ffi::OsString, process::ExitCode, sync::Arc, time::Duration};
 
 use anyhow::{bail, ensure};
 use clap::{Args, value_parser};
 use proto::admin::v1 as pb;
 use tokio::{
-    signal::unix::{SignalKind, signal},
     sync::{Notify, Semaphore, watch},
     task::JoinSet,
     time::{Instant, sleep, timeout},
@@ -112,11 +111,7 @@ async fn work(target: &Target, args: WorkArgs) -> anyhow::Result<ExitCode> {
         tries: tries::Tries::default(),
     });
     let (mut signals, mut jobs) = (StopRequests::new(false)?, Jobs::new());
-    let mut hangup = if is_hangup_ignored() {
-        None
-    } else {
-        Some(signal(SignalKind::hangup())?)
-    };
+    let mut hangup = super::hangup::signal()?;
     let second_signal = async {
         // SIGHUP never counts as the second signal: a closed terminal can send it twice, and systemd can send it right after SIGTERM.
         let hung_up = async { hangup.as_mut()?.recv().await };
@@ -142,15 +137,6 @@ async fn work(target: &Target, args: WorkArgs) -> anyhow::Result<ExitCode> {
     }
     jobs.shutdown().await;
     bail!("the running commands were killed; their records return when their locks expire")
-}
-
-/// Returns whether the process ignores SIGHUP, as it does under `nohup`.
-fn is_hangup_ignored() -> bool {
-    let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
-    // SIGHUP has the lowest bit.
-    mask.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok())
-        .is_some_and(|mask| mask & 1 != 0)
 }
 
 impl Worker {

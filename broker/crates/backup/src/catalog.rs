@@ -214,6 +214,16 @@ impl Catalog {
                 })
             });
         let Some(found) = found else {
+            if let Some(topic) = &choice.topic {
+                let of_any_id = Choice {
+                    except_id: None,
+                    ..choice.clone()
+                };
+                ensure!(
+                    later.is_some() || unreadable.is_some() || best(&named, &of_any_id).is_none(),
+                    "the backup has no deleted topic {topic:?}, only the one that exists; to read its earlier records, start a side node (docs/operating/undo.md)"
+                );
+            }
             let topic = (choice.topic.as_ref()).map(|topic| format!(" with the topic {topic:?}"));
             let hints = unreadable
                 .into_iter()
@@ -221,7 +231,12 @@ impl Catalog {
                 .map(|hint| format!("; {hint}"))
                 .collect::<Vec<_>>();
             bail!(
-                "there is no complete point{}{}{}; {LIST}",
+                "there is no {}point{}{}{}; {LIST}",
+                if choice.allows_partial {
+                    ""
+                } else {
+                    "complete "
+                },
                 topic.unwrap_or_default(),
                 choice.at.map_or("", |_| " up to that time"),
                 hints.concat()

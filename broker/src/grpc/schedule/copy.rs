@@ -210,10 +210,10 @@ async fn originals(
             return Err(status(Code::FailedPrecondition, "SAME_TOPIC", why));
         }
         Some(Source::Held(held)) => {
-            return Ok((
-                of_other_node(broker, partition, held, |held| filter.fits(held))?,
-                None,
-            ));
+            let owners = held.id_owners.iter().copied().map(ScheduleId).collect();
+            let mut originals = of_other_node(broker, partition, held, |held| filter.fits(held))?;
+            originals.keep_ids(&owners);
+            return Ok((originals, None));
         }
         None => return Err(invalid("source", "set cancelled or held")),
     };

@@ -81,11 +81,13 @@ pub(super) async fn run(
         signal(SignalKind::interrupt())?,
         signal(SignalKind::terminate())?,
     );
+    let mut hangup = crate::commands::hangup::signal()?;
     // The side node and its folder are removed when the work is dropped.
     tokio::select! {
         biased;
         _ = interrupt.recv() => {}
         _ = terminate.recv() => {}
+        Some(()) = async { hangup.as_mut()?.recv().await } => {}
         result = Box::pin(restore(target, format, &args)) => return result,
     }
     bail!("interrupted; to continue, repeat the command with --merge")
@@ -190,11 +192,14 @@ impl Restore<'_> {
         let Some(existing) = existing else {
             return Ok(copied_to);
         };
+        let (count, old_count) = (existing.partition_count, old.partition_count);
         ensure!(
-            existing.partition_count <= old.partition_count,
-            "the topic has {} partitions, and had {}, so its keys belong to other partitions; delete it first",
-            existing.partition_count,
-            old.partition_count
+            count <= old_count,
+            "the topic has {count} partitions, and had {old_count}, so its keys belong to other partitions; delete it first"
+        );
+        ensure!(
+            count == old_count,
+            "the topic has {count} partitions, and had {old_count}; run chronosctl topic grow {name} {old_count} first. The keys of its new records then move: cancels can miss them, and records that were sent again are held twice"
         );
         self.check_committed(existing).await?;
         let topic = TopicReader::open(&self.bootstrap, name, Isolation::Uncommitted).await?;
@@ -218,7 +223,7 @@ impl Restore<'_> {
                 .find(|(_, place)| would_repeat(place))
             {
                 bail!(
-                    "the group {} has not read the new records of {name}-{partition}, so it could not pass over those that it had finished; stop the producers and let it read them, or {HELD_ONLY}",
+                    "the group {} has not read the new records of {name}-{partition}, so it could not pass over those that it had finished; stop the producers and let it read them, or give them up with chronosctl group seek, or {HELD_ONLY}",
                     escape::line(id)
                 );
             }
@@ -334,7 +339,7 @@ impl Restore<'_> {
         } in by_time.into_iter().chain(by_size)
         {
             output::warn(&format!(
-                "{setting} is raised, so that the groups can read the records that they had left; afterwards, run chronosctl topic alter {name} -c {setting}={usual}"
+                "{setting} is raised, so that consumers can read the records that they had left; afterwards, run chronosctl topic alter {name} -c {setting}={usual}"
             ));
         }
         Ok(copies.warn_of_left_out())
@@ -351,8 +356,8 @@ impl Restore<'_> {
         }
         let old = &self.source.topic;
         let mut originals = Originals {
+            node: &self.source,
             records: &self.source_records,
-            topic_id: &old.topic_id,
             redriven: pb::GetDeadLetterTopicResponse::default(),
             reads_headers: settings::value(topic, settings::SCHEDULE_ENABLE) != Some("false"),
         };
@@ -377,7 +382,7 @@ impl Restore<'_> {
         Ok(count)
     }
 
-    /// Returns the lowest timestamp of the next records of the groups.
+    /// Returns the lowest timestamp of the next records of the groups. Without a group, each record of a partition counts as unread.
     fn oldest_unread(&self) -> anyhow::Result<Option<i64>> {
         let mut times = Vec::new();
         for partition in self.partitions().filter(|_| !self.args.held_only) {
@@ -385,9 +390,10 @@ impl Restore<'_> {
                 .groups
                 .values()
                 .filter_map(|places| places.offsets.get(&partition));
-            let next = places
-                .min()
-                .and_then(|from| self.source_records.read_from(partition, *from).next());
+            let next = self
+                .source_records
+                .read_from(partition, places.min().copied().unwrap_or(0))
+                .next();
             times.extend(
                 next.transpose()?
                     .and_then(|record| record.timestamp().to_millis()),
@@ -396,7 +402,7 @@ impl Restore<'_> {
         Ok(times.into_iter().min())
     }
 
-    /// Creates or changes the topic, so that it has the old partitions and these settings.
+    /// Creates the topic with these settings, or changes it.
     async fn prepare_topic(
         &self,
         existing: Option<&pb::Topic>,
@@ -405,17 +411,6 @@ impl Restore<'_> {
         let (topic, partition_count) = (self.args.name.clone(), self.source.topic.partition_count);
         let mut client = TopicServiceClient::new(self.admin.clone());
         if let Some(existing) = existing {
-            if existing.partition_count < partition_count {
-                let request = pb::AddPartitionsRequest {
-                    topic,
-                    partition_count,
-                    validate_only: false,
-                };
-                client
-                    .add_partitions(request)
-                    .await
-                    .map_err(grpc::to_error)?;
-            }
             self.replace_settings(existing, settings).await?;
         } else {
             let request = pb::CreateTopicRequest {

@@ -2,18 +2,19 @@
 //!
 //! Each copy names its original in a header, and one batch is in flight at a time. So the topic itself says where an interrupted copy continues.
 
-use std::borrow::Cow;
+use std::{borrow::Cow, collections::HashMap};
 
 use anyhow::{Context, ensure};
+use bytes::Bytes;
 use common::{applied, effect::Effect};
 use proto::admin::v1 as pb;
 use rdkafka::{Message, message::BorrowedMessage};
 
 use crate::{
     batch::Record,
-    commands::topic_reader::TopicReader,
+    commands::{schedule::OtherNode, topic_reader::TopicReader},
     producer::Producer,
-    record_headers::{self, APPLIED},
+    record_headers::{self, APPLIED, COPIED_ID, MESSAGE_ID, SCHEDULE_ID},
 };
 
 /// The header with the id of the original's topic, a slash, and its offset.
@@ -84,23 +85,37 @@ impl Contents {
 /// The delivered records of the old topic.
 pub(super) struct Originals<'a> {
     pub(super) records: &'a TopicReader,
-    pub(super) topic_id: &'a str,
+    pub(super) node: &'a OtherNode,
     /// These dead letters are left out, because their copies would be open again.
     pub(super) redriven: pb::GetDeadLetterTopicResponse,
     /// Whether the new topic reads headers. Otherwise it stores each record as it is.
     pub(super) reads_headers: bool,
 }
 
-/// Returns the copy of a record. Its headers count as copied, so none acts again.
+/// Returns the copy of a record. Its headers count as copied, so none acts again. `owners` has the message ids that are taken in the old topic.
 fn copy_of<'a>(
     record: &'a BorrowedMessage<'_>,
     source: &Originals<'_>,
+    owners: &HashMap<Bytes, i64>,
 ) -> anyhow::Result<Record<'a>> {
     let all = record_headers::of(record)
         .with_context(|| format!("cannot read the headers at offset {}", record.offset()))?;
     let mut headers: Vec<_> = all
         .map(|(name, value)| (Cow::from(name), value.map(Cow::from)))
         .collect();
+    let schedule_id = record_headers::value(record, SCHEDULE_ID)
+        .and_then(|id| str::from_utf8(id).ok()?.parse().ok());
+    let owner = record_headers::value(record, MESSAGE_ID).and_then(|id| owners.get(id).copied());
+    let is_owner = owner.is_some() && [Some(record.offset()), schedule_id].contains(&owner);
+    // The copy would take an id that is free, or that belongs to another record.
+    if source.node.keeps_ids() && !is_owner {
+        for (name, _) in headers
+            .iter_mut()
+            .filter(|(name, _)| *name == MESSAGE_ID.as_bytes())
+        {
+            *name = COPIED_ID.as_bytes().into();
+        }
+    }
     let mut set = |name: &'static str, value: Vec<u8>| {
         headers.retain(|(other, _)| *other != name.as_bytes());
         headers.push((name.as_bytes().into(), Some(value.into())));
@@ -119,7 +134,7 @@ fn copy_of<'a>(
     }
     set(
         RESTORED_FROM,
-        format!("{}/{}", source.topic_id, record.offset()).into_bytes(),
+        format!("{}/{}", source.node.topic.topic_id, record.offset()).into_bytes(),
     );
     Ok(Record {
         key: record.key(),
@@ -151,7 +166,13 @@ pub(super) async fn copy(
         if originals.is_empty() {
             return Ok(count);
         }
-        let copies = originals.iter().map(|record| copy_of(record, source));
+        let ids = originals
+            .iter()
+            .filter_map(|record| record_headers::value(record, MESSAGE_ID));
+        let owners = source.node.owners_of(partition, ids).await?;
+        let copies = originals
+            .iter()
+            .map(|record| copy_of(record, source, &owners));
         let copies = copies.collect::<anyhow::Result<Vec<_>>>()?;
         let mut left = copies.as_slice();
         while !left.is_empty() {

@@ -4,22 +4,23 @@ use std::collections::BTreeMap;
 
 use proto::admin::v1 as pb;
 
+use crate::commands::schedule::WITHOUT_IDS;
+
 pub(super) type Values = BTreeMap<String, String>;
 
 /// A limit that nobody reaches, and that no user sets.
 const NO_LIMIT: &str = "9223372036854775806";
-/// With these values, a topic stores each record as it is. A copy is not compressed, and has further headers.
-const DURING_COPY: [(&str, &str); 6] = [
+/// With these values, a topic keeps each record as it is. A copy is not compressed, and has further headers.
+const DURING_COPY: [(&str, &str); 8] = [
+    ("cleanup.policy", "delete"),
     ("chronos.copied.headers", "ignore"),
     ("max.message.bytes", "104857599"),
     ("message.timestamp.type", "CreateTime"),
     ("message.timestamp.before.max.ms", NO_LIMIT),
     ("message.timestamp.after.max.ms", NO_LIMIT),
     (RETENTION_BYTES, NO_LIMIT),
+    (RETENTION_MS, NO_LIMIT),
 ];
-/// With these values, a topic takes no copies of held records.
-const AGAINST_HELD: [(&str, &str); 2] =
-    [("chronos.dedup.window.ms", "0"), (SCHEDULE_ENABLE, "false")];
 pub(super) const SCHEDULE_ENABLE: &str = "chronos.schedule.enable";
 const RETENTION_MS: &str = "retention.ms";
 const RETENTION_BYTES: &str = "retention.bytes";
@@ -45,7 +46,7 @@ pub(super) fn own(topic: &pb::Topic) -> Values {
 /// Returns the settings for the copy, given those that the topic has in the end.
 pub(super) fn during_copy(wanted: &Values, has_held: bool) -> Values {
     let mut values = wanted.clone();
-    values.retain(|name, value| !(has_held && AGAINST_HELD.contains(&(name, value.trim()))));
+    values.retain(|name, value| !(has_held && WITHOUT_IDS.contains(&(name, value.trim()))));
     values.extend(DURING_COPY.map(|(name, value)| (name.into(), value.into())));
     values
 }

@@ -101,7 +101,8 @@ impl SideNode {
             .success();
         ensure!(
             is_restored,
-            "the topic was not read from the backup; nothing was changed"
+            "nothing was changed: the topic was not read from the backup (--backup, --node-config) into {} (--work-dir)",
+            parent.display()
         );
 
         // Without a file and without variables, the node gets none of the cluster's settings.

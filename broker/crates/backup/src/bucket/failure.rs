@@ -49,6 +49,12 @@ impl From<object_store::Error> for Failure {
         let causes = || iter::successors(Some(&error as &dyn Error), |&cause| cause.source());
         // The library repeats the causes in its text, but not always the root.
         let mut text = error.to_string();
+        // The library's count of retries and its timeout would contradict the wait of a command.
+        if let Some((request, retries)) = text.split_once(", after ")
+            && let Some((_, response)) = retries.split_once(" - ")
+        {
+            text = format!("{request} - {response}");
+        }
         let root = causes().last().map(ToString::to_string);
         if let Some(root) = root.filter(|root| !text.contains(root)) {
             text = format!("{text}: {root}");

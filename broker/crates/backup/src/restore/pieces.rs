@@ -67,11 +67,11 @@ impl Plan {
         })
     }
 
-    /// Reads a pack. A partial restore gives it up if the bucket has failed for the whole wait, and still gives another pack.
+    /// Reads a pack. It counts as lost if the bucket has failed for the whole wait, and still gives another pack.
     async fn read_pack(&self, pack: &Pack) -> anyhow::Result<Pieces> {
         let generation = &self.generation.name;
         let error = match generation::read_pack(&self.bucket, generation, pack).await {
-            Err(error) if self.choice.allows_partial && !bucket::is_refusal(&error) => error,
+            Err(error) if !bucket::is_refusal(&error) => error,
             result => return result,
         };
         let name = generation.pack(pack);
@@ -84,7 +84,7 @@ impl Plan {
                 Some(content) => pack.split(&name, content),
                 None => Pieces {
                     loss: Some(format!(
-                        "{name} is unreadable, unlike other packs: {error:#}"
+                        "{name} has failed for the whole wait, unlike other packs; a longer --wait may help: {error:#}"
                     )),
                     ..Pieces::default()
                 },

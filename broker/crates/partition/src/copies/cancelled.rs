@@ -175,6 +175,7 @@ impl Undo<'_> {
                 Some(Some(held)) => all.records.push(Original {
                     held,
                     cancelled_at: Some(cancel.unit),
+                    keeps_id: false,
                 }),
             }
         }

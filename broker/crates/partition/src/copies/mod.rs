@@ -93,6 +93,7 @@ impl Originals {
                 Ok(()) => all.records.push(Original {
                     held,
                     cancelled_at: None,
+                    keeps_id: false,
                 }),
                 Err(why) => {
                     all.counts.invalid += 1;
@@ -103,6 +104,13 @@ impl Originals {
             }
         }
         all
+    }
+
+    /// Lets the copies of these records keep their message ids.
+    pub fn keep_ids(&mut self, owners: &HashSet<ScheduleId>) {
+        for original in &mut self.records {
+            original.keeps_id = owners.contains(&original.held.id);
+        }
     }
 
     /// Returns the keys of the recurring schedules.

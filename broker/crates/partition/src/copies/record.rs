@@ -39,6 +39,8 @@ pub(super) struct Original {
     pub(super) held: HeldRecord,
     /// The unit that has cancelled it; `None` for a record of another topic.
     pub(super) cancelled_at: Option<Offset>,
+    /// Whether the copy keeps the message id, instead of one that names the original.
+    pub(super) keeps_id: bool,
 }
 
 /// The copy of a record.
@@ -82,6 +84,26 @@ fn set_header(record: &mut Record, name: &'static str, value: String) {
     record.headers.push((name.into(), Some(value.into())));
 }
 
+/// Gives a record another message id. Returns the hash of the id that its producer may send again.
+fn replace_id(held: &mut HeldRecord, id: String, hash: &MessageIdHash) -> Option<MessageId> {
+    let old_id = held.record.last_header(MESSAGE_ID).cloned().flatten();
+    let of_producer = held
+        .record
+        .last_header(COPIED_ID)
+        .cloned()
+        .flatten()
+        .filter(|_| old_id.as_ref().is_some_and(|id| id.starts_with(b"copy/")));
+    let resent_id = of_producer
+        .map(|id| hash.of(&id))
+        .or_else(|| hash.of_held(&held.record.headers).last());
+    // A copy of a copy keeps the id of the producer. Occurrences have none.
+    if let Some(id) = old_id.filter(|id| !id.starts_with(b"copy/") && !held.repeats()) {
+        held.record.headers.push((COPIED_ID.into(), Some(id)));
+    }
+    set_header(&mut held.record, MESSAGE_ID, id);
+    resent_id
+}
+
 impl Original {
     /// Returns the copy of a record of this topic and partition.
     pub(super) fn into_copy(
@@ -94,6 +116,7 @@ impl Original {
         let Self {
             mut held,
             cancelled_at,
+            keeps_id,
         } = self;
         let mut is_left_out = held.due.0 < now.0 && overdue != Overdue::Deliver;
         if is_left_out
@@ -115,25 +138,13 @@ impl Original {
             // A schedule without further occurrences stays cancelled, so that another copy can deliver the missed ones.
             (held.due, is_left_out) = (DueTime(next.due), schedule.has_ended(next.state));
         }
-        let old_id = held.record.last_header(MESSAGE_ID).cloned().flatten();
-        let of_producer = held
-            .record
-            .last_header(COPIED_ID)
-            .cloned()
-            .flatten()
-            .filter(|_| old_id.as_ref().is_some_and(|id| id.starts_with(b"copy/")));
-        let resent_id = of_producer
-            .map(|id| hash.of(&id))
-            .or_else(|| hash.of_held(&held.record.headers).last());
-        // A copy of a copy keeps the id of the producer. Occurrences have none.
-        if let Some(id) = old_id.filter(|id| !id.starts_with(b"copy/") && !held.repeats()) {
-            held.record.headers.push((COPIED_ID.into(), Some(id)));
-        }
-        set_header(
-            &mut held.record,
-            MESSAGE_ID,
-            id_prefix(topic, partition) + &held.id.0.to_string(),
-        );
+        let keeps_id = keeps_id
+            && held
+                .record
+                .last_header(MESSAGE_ID)
+                .is_some_and(Option::is_some);
+        let id = (!keeps_id).then(|| id_prefix(topic, partition) + &held.id.0.to_string());
+        let resent_id = id.and_then(|id| replace_id(&mut held, id, hash));
         RecordCopy {
             ids: hash.of_held(&held.record.headers).collect(),
             held,

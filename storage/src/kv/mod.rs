@@ -11,6 +11,7 @@ mod write_log;
 use std::{
     fmt::Write as _,
     path::{Path, PathBuf},
+    time::Duration,
 };
 
 use rocksdb::{
@@ -46,6 +47,11 @@ const MARKER: &str = "kv.initialised";
 const SPARE_BYTES: u64 = 4 << 20;
 /// If the disk has less space, it is reserved in pieces of this size.
 const SPARE_PIECE: usize = 64 << 10;
+const NO_SPACE: &str = "No space left on device";
+/// RocksDB continues after a full disk if it has so much space. It looks for that every five seconds, and a write waits for twelve such looks.
+const RESUME_BYTES: u64 = 2 * WRITE_BUFFER_BYTES as u64;
+const RESUME_PAUSE: Duration = Duration::from_millis(100);
+const RESUME_ATTEMPTS: usize = 600;
 
 /// An error of the store.
 #[derive(Debug, Error)]
@@ -114,7 +120,7 @@ impl KvError {
     /// Returns whether the process lacks space, open files or a permission. The stored bytes may well be intact.
     pub fn lacks_resources(&self) -> bool {
         const CAUSES: [&str; 4] = [
-            "No space left on device",
+            NO_SPACE,
             "Disk quota exceeded",
             "Too many open files",
             "Permission denied",
@@ -288,6 +294,33 @@ impl Kv {
             .map_err(|e| self.store(e))
     }
 
+    /// Works like [`Self::write`], but waits if the store still reports a full disk that has space again. After a failed flush, RocksDB refuses
+    /// all writes until it has noticed that.
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "the caller has a thread of its own"
+    )]
+    pub fn write_after_full_disk(&self, writes: &Writes) -> Result<(), KvError> {
+        let attempt = || self.write(Writes(WriteBatch::from_data(writes.0.data())));
+        let is_full = |error: &KvError| error.to_string().contains(NO_SPACE);
+        let has_space = || {
+            rustix::fs::statvfs(&self.path)
+                .is_ok_and(|disk| disk.f_bavail.saturating_mul(disk.f_frsize) >= RESUME_BYTES)
+        };
+        let mut result = attempt();
+        if result.as_ref().is_err_and(is_full) && has_space() {
+            tracing::warn!(store = %self.path.display(), "a write waits until the store has recovered from a full disk");
+            for _ in 0..RESUME_ATTEMPTS {
+                std::thread::sleep(RESUME_PAUSE);
+                result = attempt();
+                if !result.as_ref().is_err_and(is_full) {
+                    break;
+                }
+            }
+        }
+        result
+    }
+
     /// Applies all writes, or none. They are durable after the next [`Kv::sync`]. After a crash, they and all later ones can be lost.
     pub fn write_lazily(&self, writes: Writes) -> Result<(), KvError> {
         self.db.write(writes.0).map_err(|e| self.store(e))
@@ -418,6 +451,31 @@ mod tests {
         assert_eq!(kv.get(b"a1").unwrap(), Some(b"a1".to_vec()));
         assert_eq!(kv.get(b"zz").unwrap(), None);
         assert_eq!(kv.scan(b"a", b"b").unwrap().len(), 2);
+    }
+
+    #[test]
+    fn a_write_waits_for_the_recovery_from_a_failed_flush() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("kv");
+        let kv = Kv::open(&path).unwrap();
+        let tables = (0..50).map(|number| path.join(format!("{number:06}.sst")));
+        for table in tables.clone() {
+            std::os::unix::fs::symlink("/dev/full", table).unwrap();
+        }
+        let writes = |key: u32| {
+            let mut writes = Writes::default();
+            writes.put(&key.to_be_bytes(), &vec![0; 64 << 10]);
+            writes
+        };
+        let refused = (0..10_000)
+            .find(|key| kv.write(writes(*key)).is_err())
+            .unwrap();
+        for table in tables.filter(|table| table.is_symlink()) {
+            // RocksDB removes the file of a failed flush.
+            let _ = std::fs::remove_file(table);
+        }
+        kv.write_after_full_disk(&writes(refused)).unwrap();
+        assert!((0..=refused).all(|key| kv.get(&key.to_be_bytes()).unwrap().is_some()));
     }
 
     #[test]

@@ -82,6 +82,7 @@ const ENTRIES_MAX: [(usize, &[&str]); 2] = [
             "client_settings",
             "group_ids",
             "headers",
+            "id_owners",
             "names",
             "records",
             "remove_headers",

@@ -46,7 +46,8 @@ pub(crate) async fn apply(broker: &Arc<Broker>) {
     };
     let retain = move |broker: &Broker| {
         let by_jobs = broker.forward_jobs.needed();
-        let (image, now) = (broker.metadata.image(), broker.now());
+        let image = broker.metadata.image();
+        let now = broker.now();
         let paused_ms = |ms| image.backup.paused_ms(ms, now.0);
         let longer = |needed: NeededRecords| NeededRecords {
             retention_ms: (needed.retention_ms)
@@ -57,10 +58,8 @@ pub(crate) async fn apply(broker: &Arc<Broker>) {
         broker
             .registry
             .retain(&broker.shares.context.stopped, &|partition| {
-                let (recent, rules) = (
-                    recently_appended(broker, partition),
-                    partition.config().retention,
-                );
+                let recent = recently_appended(broker, partition);
+                let rules = partition.config().retention;
                 let is_restored = rules.retention_ms.is_some_and(|ms| paused_ms(ms) > 0);
                 let restored = is_restored.then_some(NeededRecords {
                     retention_ms: rules.retention_ms,

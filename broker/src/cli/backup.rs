@@ -136,7 +136,8 @@ pub fn list(
 /// Restores or verifies a point.
 pub fn restore(config: &Config, args: &RestoreArgs) -> anyhow::Result<()> {
     crate::process::raise_file_limit();
-    let (runtime, progress) = (Runtime::new()?, Arc::new(Progress::default()));
+    let runtime = Runtime::new()?;
+    let progress = Arc::new(Progress::default());
     let plan = runtime.block_on(Box::pin(find_point(config, args, &progress)))?;
     if args.check_write {
         runtime.block_on(plan.check_writes())?;
@@ -189,7 +190,8 @@ async fn find_point(
             rfc3339(at.0)
         ));
     }
-    let (progress, wait) = (Arc::clone(progress), args.wait);
+    let progress = Arc::clone(progress);
+    let wait = args.wait;
     let on_outage = move |waited, why: &str| progress.on_outage(wait.saturating_sub(waited), why);
     let bucket = open(config, args.url.clone()).await?;
     let plan = Plan::new(bucket.waiting(wait, Box::new(on_outage)), choice).await?;
@@ -285,7 +287,9 @@ impl Progress {
         let share = move |done| format!("{} of {}", size::bytes(done), size::bytes(total));
         self.0.lock().done = Some(share(0));
         // The speed is measured from this time and these bytes on.
-        let (mut began, mut done_before, mut printed) = (Instant::now(), 0, Instant::now());
+        let mut began = Instant::now();
+        let mut done_before = 0;
+        let mut printed = Instant::now();
         move |done| {
             let mut state = self.0.lock();
             state.done = Some(share(done));

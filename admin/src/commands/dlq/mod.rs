@@ -30,10 +30,8 @@ async fn open_letters(bootstrap: &Endpoint, topic: &str) -> anyhow::Result<Topic
 
 /// Returns the record at a position.
 fn letter_at(reader: &TopicReader, position: Position) -> anyhow::Result<BorrowedMessage<'_>> {
-    let (topic, found) = (
-        &reader.topic,
-        reader.get(position.partition, position.offset)?,
-    );
+    let topic = &reader.topic;
+    let found = reader.get(position.partition, position.offset)?;
     found.with_context(|| {
         format!("{topic} has no record at {position}; see chronosctl dlq list {topic}")
     })

@@ -27,7 +27,8 @@ pub(in crate::commands) async fn read(
     topic: &str,
 ) -> anyhow::Result<BTreeMap<String, Places>> {
     let mut client = GroupServiceClient::new(channel.clone()).max_decoding_message_size(usize::MAX);
-    let (mut all, mut request) = (BTreeMap::new(), pb::ListGroupsRequest::default());
+    let mut all = BTreeMap::new();
+    let mut request = pb::ListGroupsRequest::default();
     loop {
         let page = client.list_groups(request.clone()).await;
         let page = page.map_err(grpc::to_error)?.into_inner();

@@ -135,7 +135,8 @@ impl Copies {
 
     /// Returns the chosen partitions of a topic.
     pub(super) fn partitions(&self, topic: &pb::Topic) -> anyhow::Result<Vec<i32>> {
-        let (all, chosen) = (0..topic.partition_count, &self.filter.partitions);
+        let all = 0..topic.partition_count;
+        let chosen = &self.filter.partitions;
         ensure!(
             chosen.iter().all(|index| all.contains(index)),
             "{} has only the partitions 0 to {}",
@@ -240,7 +241,8 @@ impl Copies {
         source: &OtherNode,
         target: &pb::Topic,
     ) -> anyhow::Result<()> {
-        let (count, own) = (source.topic.partition_count, target.partition_count);
+        let count = source.topic.partition_count;
+        let own = target.partition_count;
         ensure!(
             count == own,
             "the topic has {count} partitions on the source and {own} here, so keys belong to other partitions; add partitions to the smaller one"
@@ -297,7 +299,10 @@ impl Copies {
 
     /// Divides a page into the records of requests. Counts those that no request can have.
     fn requests(&mut self, page: Vec<pb::ScheduledMessage>) -> Vec<Vec<pb::ScheduledMessage>> {
-        let (mut requests, mut records, mut bytes, mut headers) = (Vec::new(), Vec::new(), 0, 0);
+        let mut requests = Vec::new();
+        let mut records = Vec::new();
+        let mut bytes = 0;
+        let mut headers = 0;
         for record in page {
             let len = record.encoded_len();
             if record.create_time.is_none() {

@@ -195,7 +195,8 @@ impl Catalog {
             .into_iter()
             .chain(newest)
             .find_map(|later| {
-                let (why, name) = (later.point.problem.as_ref()?, &later.generation.name);
+                let why = later.point.problem.as_ref()?;
+                let name = &later.generation.name;
                 let is_best =
                     best(&named, &partial).is_some_and(|best| best.generation.name == *name);
                 // A full copy that is under way is passed over. Beside a generation with points of the same rounds, it has nothing newer.

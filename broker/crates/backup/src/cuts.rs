@@ -252,7 +252,8 @@ impl Node {
 
     /// Cuts all partitions that it can, and names the others.
     fn cut(&self, round: Uuid, partitions: &[(PartitionKey, LeaderEpoch)]) -> anyhow::Result<()> {
-        let (mut cuts, mut missing) = (Vec::new(), Vec::new());
+        let mut cuts = Vec::new();
+        let mut missing = Vec::new();
         for &(key, epoch) in partitions {
             match self.cut_one(key, epoch) {
                 Some(cut) => cuts.push((key, cut)),

@@ -182,7 +182,8 @@ impl Generation {
     /// Writes the next point, and adds it. After an error, the bucket may have it.
     pub(crate) async fn write(&mut self, bucket: &Bucket, point: Point) -> anyhow::Result<()> {
         let content = Bytes::from(sealed::seal(&point).context("cannot encode a point")?);
-        let (name, bytes) = (&point.name, content.len());
+        let name = &point.name;
+        let bytes = content.len();
         ensure!(
             bucket.create(name, content.clone()).await?,
             "another controller has written {name}"

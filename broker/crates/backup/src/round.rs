@@ -192,7 +192,8 @@ impl<'a> Round<'a> {
 
 impl Cluster for Arc<Node> {
     async fn prepare(&self) -> anyhow::Result<(Facts, Bucket)> {
-        let (image, config) = (self.metadata.image(), self.config.get());
+        let image = self.metadata.image();
+        let config = self.config.get();
         let backup = &config.backup;
         ensure!(
             !backup.restore_pending,
@@ -226,7 +227,8 @@ impl Cluster for Arc<Node> {
 
     async fn note(&self, known: KnownGeneration) -> anyhow::Result<()> {
         if self.metadata.image().has_level(Level::BACKUP_STATE) {
-            let (metadata, command) = (self.metadata.clone(), BackupCommand::NoteGeneration(known));
+            let metadata = self.metadata.clone();
+            let command = BackupCommand::NoteGeneration(known);
             let noted = async move { metadata.propose(Command::Backup(command)).await };
             // A connection runs where it was opened, and the thread of backups blocks.
             timeout(STEP_TIMEOUT, self.runtime.spawn(noted)).await???;

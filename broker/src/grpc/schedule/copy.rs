@@ -67,7 +67,8 @@ pub(super) async fn respond(
     let [partition] = filter.partitions.as_slice() else {
         return Err(invalid("filter.partitions", "must have one partition"));
     };
-    let (partition, now) = (Arc::clone(partition), broker.now());
+    let partition = Arc::clone(partition);
+    let now = broker.now();
     let hash = hash_of_ids(&broker.metadata.image(), &partition)?;
     let overdue = match request.overdue() {
         pb::OverdueAction::Unspecified => Overdue::Undecided,

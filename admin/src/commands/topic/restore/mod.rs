@@ -1,9 +1,11 @@
 //! `chronosctl topic restore`: brings a deleted topic back from the backup (ADR 41).
 //!
-//! A [`side_node`] serves the old topic. The command copies its [`settings`], its delivered [`records`], the places of its groups, and its held
+//! A [`side_node`] serves the old topic. After its [`checks`], the command copies the [`settings`], the delivered [`records`], the places of the [`groups`], and the held
 //! records, in that order. Each step can be repeated.
 
 mod args;
+mod checks;
+mod groups;
 mod records;
 mod settings;
 mod side_node;
@@ -11,11 +13,9 @@ mod side_node;
 use std::{collections::BTreeMap, process::ExitCode};
 
 use anyhow::{Context, bail, ensure};
-use common::{Retry, topic_patterns::matches_any};
-use output::{Format, escape};
+use output::Format;
 use proto::admin::v1::{
-    self as pb, forward_service_client::ForwardServiceClient,
-    group_service_client::GroupServiceClient, topic_service_client::TopicServiceClient,
+    self as pb, group_service_client::GroupServiceClient, topic_service_client::TopicServiceClient,
 };
 use rdkafka::Message;
 use serde::Serialize;
@@ -24,31 +24,24 @@ use tonic::Code;
 
 pub use self::args::RestoreArgs;
 use self::{
-    records::{Contents, Originals, Place},
+    groups::{Groups, read_groups},
+    records::Originals,
     settings::{Raised, Values},
     side_node::SideNode,
 };
 use crate::{
     command_config::Api,
     commands::{
-        group::places::{self, Places},
         schedule::{BULK_TIMEOUT, Copies, OtherNode},
         settings::DEAD_LETTER_ENABLE,
         topic_reader::{Isolation, TopicReader},
     },
     endpoint::Endpoint,
     grpc::{self, Channel},
-    kafka::TIMEOUT,
     producer::Producer,
     target::Target,
     time::now_ms,
-    wire::Cluster,
 };
-
-const HELD_ONLY: &str = "add --held-only to leave the delivered records out";
-
-/// Groups by id.
-type Groups = BTreeMap<String, Places>;
 
 #[derive(Debug, Serialize)]
 struct Restored {
@@ -77,10 +70,8 @@ pub(super) async fn run(
     format: Format,
     args: RestoreArgs,
 ) -> anyhow::Result<ExitCode> {
-    let (mut interrupt, mut terminate) = (
-        signal(SignalKind::interrupt())?,
-        signal(SignalKind::terminate())?,
-    );
+    let mut interrupt = signal(SignalKind::interrupt())?;
+    let mut terminate = signal(SignalKind::terminate())?;
     let mut hangup = crate::commands::hangup::signal()?;
     // The side node and its folder are removed when the work is dropped.
     tokio::select! {
@@ -94,7 +85,8 @@ pub(super) async fn run(
 }
 
 async fn restore(target: &Target, format: Format, args: &RestoreArgs) -> anyhow::Result<ExitCode> {
-    let (name, bootstrap) = (&args.name, target.bootstrap().await?);
+    let name = &args.name;
+    let bootstrap = target.bootstrap().await?;
     let admin = grpc::connect(&target.admin().await?, Some(BULK_TIMEOUT)).await?;
     let existing = find_topic(&admin, name).await?;
     ensure!(
@@ -131,109 +123,14 @@ async fn find_topic(admin: &Channel, name: &str) -> anyhow::Result<Option<pb::To
     }
 }
 
-/// Reads the groups, and waits while their coordinators load them.
-async fn read_groups(admin: &Channel, topic: &str) -> anyhow::Result<Groups> {
-    let mut retry = Retry::doubling(TIMEOUT / 100, TIMEOUT / 10).within(6 * TIMEOUT);
-    loop {
-        match places::read(admin, topic).await {
-            Err(_) if retry.pause().await => {}
-            result => return result.context("cannot read the groups"),
-        }
-    }
-}
-
 impl Restore<'_> {
     fn partitions(&self) -> impl Iterator<Item = i32> + use<> {
         0..self.source.topic.partition_count
     }
 
-    /// Returns the groups that had a place in a partition, and those places. `now` has the groups of the cluster.
-    fn places_in(&self, partition: i32, now: &Groups) -> (Vec<&String>, Vec<Place>) {
-        let found = self.groups.iter().filter_map(|(id, places)| {
-            let now = now
-                .get(id)
-                .and_then(|places| places.offsets.get(&partition));
-            let place = Place {
-                in_backup: *places.offsets.get(&partition)?,
-                now: now.copied().unwrap_or(0),
-                unread: None,
-            };
-            Some((id, place))
-        });
-        found.unzip()
-    }
-
-    /// Fails if the copy would double records. Returns for each partition where the copy of delivered records continues.
-    async fn check(&self, existing: Option<&pb::Topic>) -> anyhow::Result<BTreeMap<i32, i64>> {
-        let (name, old) = (&self.args.name, &self.source.topic);
-        ensure!(
-            !old.internal,
-            "{name} has the state of groups or transactions; only chronosdb restore brings it back"
-        );
-        let now = read_groups(&self.admin, name).await?;
-        let running = now
-            .iter()
-            .filter(|(id, places)| places.has_members && self.groups.contains_key(*id));
-        let running = running
-            .map(|(id, _)| escape::line(id).to_string())
-            .collect::<Vec<_>>();
-        ensure!(
-            running.is_empty(),
-            "stop the members of these groups, so that they can get their places in the topic: {}",
-            running.join(", ")
-        );
-        let copies_records = !self.args.held_only && !self.source_records.is_empty();
-        if copies_records && let Some(job) = self.forward_job().await? {
-            bail!(
-                "the forward job {job} would send the delivered records again; stop it, or {HELD_ONLY}"
-            );
-        }
-        let mut copied_to = BTreeMap::new();
-        let Some(existing) = existing else {
-            return Ok(copied_to);
-        };
-        let (count, old_count) = (existing.partition_count, old.partition_count);
-        ensure!(
-            count <= old_count,
-            "the topic has {count} partitions, and had {old_count}, so its keys belong to other partitions; delete it first"
-        );
-        ensure!(
-            count == old_count,
-            "the topic has {count} partitions, and had {old_count}; run chronosctl topic grow {name} {old_count} first. The keys of its new records then move: cancels can miss them, and records that were sent again are held twice"
-        );
-        self.check_committed(existing).await?;
-        let topic = TopicReader::open(&self.bootstrap, name, Isolation::Uncommitted).await?;
-        for partition in self.partitions().filter(|_| copies_records) {
-            let (ids, mut places) = self.places_in(partition, &now);
-            let contents = Contents::read(&topic, partition, &old.topic_id, &mut places).await?;
-            let next = self
-                .source_records
-                .read_from(partition, contents.copied_to)
-                .next()
-                .transpose()?;
-            let would_repeat = |place: &Place| {
-                place.unread.is_some()
-                    && next
-                        .as_ref()
-                        .is_some_and(|next| next.offset() < place.in_backup)
-            };
-            if let Some((id, _)) = ids
-                .iter()
-                .zip(&places)
-                .find(|(_, place)| would_repeat(place))
-            {
-                bail!(
-                    "the group {} has not read the new records of {name}-{partition}, so it could not pass over those that it had finished; stop the producers and let it read them, or give them up with chronosctl group seek, or {HELD_ONLY}",
-                    escape::line(id)
-                );
-            }
-            copied_to.insert(partition, contents.copied_to);
-        }
-        Ok(copied_to)
-    }
-
     async fn partition_states(&self, topic: &pb::Topic) -> anyhow::Result<Vec<pb::Partition>> {
-        let (mut client, mut all) = (TopicServiceClient::new(self.admin.clone()), Vec::new());
+        let mut client = TopicServiceClient::new(self.admin.clone());
+        let mut all = Vec::new();
         for partition in 0..topic.partition_count {
             let request = pb::GetPartitionRequest {
                 topic: topic.name.clone(),
@@ -248,59 +145,14 @@ impl Restore<'_> {
         Ok(all)
     }
 
-    /// Waits until the last batch of an interrupted run can be read.
-    async fn check_committed(&self, topic: &pb::Topic) -> anyhow::Result<()> {
-        let before = self.partition_states(topic).await?;
-        let mut retry = Retry::every(TIMEOUT / 100).within(TIMEOUT);
-        loop {
-            let now = self.partition_states(topic).await?;
-            if now
-                .iter()
-                .zip(&before)
-                .all(|(now, before)| now.high_watermark >= before.log_end_offset)
-            {
-                return Ok(());
-            }
-            ensure!(
-                retry.pause().await,
-                "replicas of {} are behind; see chronosctl cluster health",
-                topic.name
-            );
-        }
-    }
-
-    /// Returns the id of a job that forwards the topic.
-    async fn forward_job(&self) -> anyhow::Result<Option<String>> {
-        let (mut client, mut request) = (
-            ForwardServiceClient::new(self.admin.clone()),
-            pb::ListForwardJobsRequest::default(),
-        );
-        loop {
-            let page = client
-                .list_forward_jobs(request.clone())
-                .await
-                .map_err(grpc::to_error)?
-                .into_inner();
-            let forwards = |job: &pb::ForwardJob| {
-                job.options
-                    .as_ref()
-                    .is_some_and(|options| matches_any(&options.topics, &self.args.name))
-            };
-            let job = page.jobs.into_iter().find(forwards);
-            if job.is_some() || page.next_page_token.is_empty() {
-                return Ok(job.map(|job| job.job_id));
-            }
-            request.page_token = page.next_page_token;
-        }
-    }
-
     async fn copy(
         &self,
         format: Format,
         existing: Option<&pb::Topic>,
         copied_to: &BTreeMap<i32, i64>,
     ) -> anyhow::Result<ExitCode> {
-        let (name, old) = (&self.args.name, &self.source.topic);
+        let name = &self.args.name;
+        let old = &self.source.topic;
         let mut wanted = settings::wanted(
             settings::own(old),
             existing.map(settings::own).unwrap_or_default(),
@@ -373,8 +225,8 @@ impl Restore<'_> {
                 .await;
             originals.redriven = states.map_err(grpc::to_error)?.into_inner();
         }
-        let (mut producer, mut count) =
-            (Producer::open(&self.bootstrap, &topic.name, None).await?, 0);
+        let mut producer = Producer::open(&self.bootstrap, &topic.name, None).await?;
+        let mut count = 0;
         for partition in self.partitions() {
             let from = from.get(&partition).copied().unwrap_or(0);
             count += records::copy(&originals, &mut producer, partition, from).await?;
@@ -408,7 +260,8 @@ impl Restore<'_> {
         existing: Option<&pb::Topic>,
         settings: Values,
     ) -> anyhow::Result<pb::Topic> {
-        let (topic, partition_count) = (self.args.name.clone(), self.source.topic.partition_count);
+        let topic = self.args.name.clone();
+        let partition_count = self.source.topic.partition_count;
         let mut client = TopicServiceClient::new(self.admin.clone());
         if let Some(existing) = existing {
             self.replace_settings(existing, settings).await?;
@@ -440,41 +293,5 @@ impl Restore<'_> {
             .update_topic_config(request)
             .await;
         updated.map(drop).map_err(grpc::to_error)
-    }
-
-    /// Moves each group to its first unread record. No group moves back, and none passes a record that is no copy of a finished one.
-    async fn place_groups(&self) -> anyhow::Result<()> {
-        if self.groups.is_empty() {
-            return Ok(());
-        }
-        let name = &self.args.name;
-        let now = read_groups(&self.admin, name).await?;
-        let topic = TopicReader::open(&self.bootstrap, name, Isolation::Uncommitted).await?;
-        let mut moved = Groups::new();
-        for partition in self.partitions() {
-            let (ids, mut places) = self.places_in(partition, &now);
-            let contents =
-                Contents::read(&topic, partition, &self.source.topic.topic_id, &mut places).await?;
-            for (id, place) in ids.into_iter().zip(places) {
-                let offset = place.unread.unwrap_or(contents.end).max(place.now);
-                let has_place = now
-                    .get(id)
-                    .is_some_and(|places| places.offsets.contains_key(&partition));
-                // A share group forgets its finished records in a partition whose place is set.
-                if !has_place || offset > place.now {
-                    moved
-                        .entry(id.clone())
-                        .or_default()
-                        .offsets
-                        .insert(partition, offset);
-                }
-            }
-        }
-        let mut cluster = Cluster::connect(&self.bootstrap).await?;
-        for (id, mut places) in moved {
-            places.is_share_group = self.groups.get(&id).is_some_and(|old| old.is_share_group);
-            places::set(&mut cluster, &id, name, &places).await?;
-        }
-        Ok(())
     }
 }

@@ -151,9 +151,11 @@ pub(super) async fn copy(
     partition: i32,
     from: i64,
 ) -> anyhow::Result<usize> {
-    let (mut records, mut count) = (source.records.read_from(partition, from), 0);
+    let mut records = source.records.read_from(partition, from);
+    let mut count = 0;
     loop {
-        let (mut originals, mut bytes) = (Vec::new(), 0);
+        let mut originals = Vec::new();
+        let mut bytes = 0;
         while originals.len() < RECORDS_AT_ONCE
             && bytes < BYTES_AT_ONCE
             && let Some(record) = records.next().transpose()?
@@ -215,14 +217,12 @@ mod tests {
             (99, 1, Some(13)),
             (99, 14, None),
         ] {
-            let (mut contents, mut places) = (
-                Contents::default(),
-                [Place {
-                    in_backup,
-                    now,
-                    unread: None,
-                }],
-            );
+            let mut contents = Contents::default();
+            let mut places = [Place {
+                in_backup,
+                now,
+                unread: None,
+            }];
             for (offset, original) in records {
                 contents.observe(offset, original, &mut places);
             }

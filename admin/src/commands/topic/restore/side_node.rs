@@ -106,7 +106,8 @@ impl SideNode {
         );
 
         // Without a file and without variables, the node gets none of the cluster's settings.
-        let (settings, log) = (folder.0.join("empty.toml"), folder.0.join("node.log"));
+        let settings = folder.0.join("empty.toml");
+        let log = folder.0.join("node.log");
         File::create(&settings)?;
         let mut start = chronosdb(&folder.0)?;
         start

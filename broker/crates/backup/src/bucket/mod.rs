@@ -99,7 +99,8 @@ impl Bucket {
     /// Reads the keys, and prepares requests.
     pub fn open(url: BackupUrl, config: &BackupConfig) -> BoxFuture<'_, anyhow::Result<Self>> {
         Box::pin(async move {
-            let (place, config) = (url.clone(), config.clone());
+            let place = url.clone();
+            let config = config.clone();
             let opened = spawn_blocking(move || Store::open(&place, &config));
             let opened = async { timeout(REQUEST_TIMEOUT, opened).await?? };
             let store = opened.await.with_context(|| format!("cannot open {url}"))?;
@@ -145,7 +146,8 @@ impl Bucket {
                 Ok(result) => return Ok(result),
                 Err(failure) => failure,
             };
-            let (url, waited) = (&self.url, began.elapsed());
+            let url = &self.url;
+            let waited = began.elapsed();
             let context = match &failure {
                 Failure::Outage(why) if waited < self.wait => {
                     (self.on_outage)(waited, why);

@@ -69,7 +69,8 @@ impl Store {
                 Ok(Self::of(Arc::new(store)))
             }
             BackupUrl::S3 { bucket, prefix } => {
-                let (builder, prefix) = (s3_settings(bucket, config)?, Path::parse(prefix)?);
+                let builder = s3_settings(bucket, config)?;
+                let prefix = Path::parse(prefix)?;
                 // A bucket with Object Lock refuses writes without a checksum.
                 let usual = builder.clone().with_checksum_algorithm(Checksum::SHA256);
                 Ok(Self {

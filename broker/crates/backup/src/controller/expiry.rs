@@ -58,7 +58,8 @@ pub(super) async fn delete(
     bucket: &Bucket,
     names: Vec<GenerationName>,
 ) -> anyhow::Result<Vec<GenerationName>> {
-    let (until, mut deleted) = (Instant::now() + DELETION_TIME, Vec::new());
+    let until = Instant::now() + DELETION_TIME;
+    let mut deleted = Vec::new();
     for name in names {
         info!(generation = %name, "deleting an expired generation of the backup");
         let is_gone = bucket.delete_all(&name.points(), until).await?

@@ -99,11 +99,9 @@ pub(crate) struct Controller {
 }
 
 fn problem_with_progress(generation: &Generation) -> Option<String> {
-    let (why, done, total) = (
-        generation.problem()?,
-        generation.bytes >> 20,
-        generation.log_bytes() >> 20,
-    );
+    let why = generation.problem()?;
+    let done = generation.bytes >> 20;
+    let total = generation.log_bytes() >> 20;
     Some(if generation.is_complete() || done >= total {
         why.clone()
     } else {

@@ -198,7 +198,8 @@ impl Plan {
         let Restore::Life(life) = restore else {
             return Ok((number, false));
         };
-        let (name, content) = (format!("{folder}/{number}"), format!("{life:08x}\n"));
+        let name = format!("{folder}/{number}");
+        let content = format!("{life:08x}\n");
         match self.bucket.create(&name, content.into()).await {
             Ok(true) => Ok((number, false)),
             Ok(false) => bail!("another restore of this cluster has just begun"),

@@ -100,11 +100,14 @@ impl Plan {
         mut progress: impl FnMut(u64),
         mut take: impl FnMut(&Chain, Piece, Bytes) -> anyhow::Result<()>,
     ) -> anyhow::Result<Damage> {
-        let (name, chains) = (&self.generation.name, &self.generation.chains);
+        let name = &self.generation.name;
+        let chains = &self.generation.chains;
         let read = |(number, pack)| async move { (number, pack, self.read_pack(pack).await) };
         let mut packs = stream::iter(self.packs()).map(read).buffered(READS_AT_ONCE);
-        let (mut ends, mut with_gap) = (BTreeMap::new(), BTreeSet::new());
-        let (mut damage, mut done) = (Damage::default(), 0);
+        let mut ends = BTreeMap::new();
+        let mut with_gap = BTreeSet::new();
+        let mut damage = Damage::default();
+        let mut done = 0;
         while let Some((number, pack, pieces)) = packs.next().await {
             let pieces = pieces?;
             if let Some(why) = pieces.loss {

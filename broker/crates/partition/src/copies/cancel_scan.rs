@@ -113,10 +113,8 @@ impl CancelScan {
 
     fn catch_up(&mut self, partition: &Partition) -> Result<(), HeldError> {
         let prefix = id_prefix(partition.key.topic, partition.key.index);
-        let (end, has_cancels) = (
-            partition.offsets().log_end,
-            Cell::new(!self.cancels.is_empty()),
-        );
+        let end = partition.offsets().log_end;
+        let has_cancels = Cell::new(!self.cancels.is_empty());
         // A HOLD with records that were copied forward has a header like a CANCEL. The copies of an undo follow their cancels.
         let wanted = |header: &BatchHeader| {
             CancelFrame::may_be(header)
@@ -139,7 +137,8 @@ impl CancelScan {
     }
 
     fn note_cancels(&mut self, frame: &BatchView) -> Result<(), FrameError> {
-        let (unit, time) = (Offset(frame.header.base_offset), frame.header.max_timestamp);
+        let unit = Offset(frame.header.base_offset);
+        let time = frame.header.max_timestamp;
         let selection = &self.selection;
         if !selection.times.contains(&time) {
             return Ok(());

@@ -101,7 +101,8 @@ impl Undo<'_> {
                 ..restored
             });
         };
-        let (first_id, needed) = (self.from.min(lowest), lowest..=highest);
+        let first_id = self.from.min(lowest);
+        let needed = lowest..=highest;
         let mut scan = CancelScan::of(self.partition, &self.cancels, kept, (first_id, &needed))?;
         if !scan.has(&needed) {
             // More cancels lie between these records than a scan keeps.
@@ -112,7 +113,8 @@ impl Undo<'_> {
                 .collect();
             scan = CancelScan::of(self.partition, &self.cancels, None, (lowest, &needed))?;
         }
-        let (mut cancels, mut records) = (BTreeMap::new(), Records::new());
+        let mut cancels = BTreeMap::new();
+        let mut records = Records::new();
         for Original { held, .. } in restored.records {
             if let Some(&cancel) = scan.cancels.get(&held.id) {
                 let held = HeldRecord {
@@ -227,7 +229,8 @@ impl Page<'_> {
         // The records of each producer whose transaction has no marker so far, and those of aborted ones. An undo must not commit them.
         let (mut undecided, mut aborted) = (HashMap::<i64, Vec<ScheduleId>>::new(), Vec::new());
         try_scan(log, Offset(first), &wanted, |frame| {
-            let (unit, producer) = (Offset(frame.header.base_offset), frame.header.producer_id);
+            let unit = Offset(frame.header.base_offset);
+            let producer = frame.header.producer_id;
             if undecided.is_empty() && (unit.0 > last || !self.has(ScheduleId(unit.0))) {
                 return Ok(ControlFlow::Break(()));
             }

@@ -132,7 +132,8 @@ impl KeyHistory {
     }
 
     fn read(&mut self, frame: &BatchView, unit: UnitFacts) -> Result<(), HeldError> {
-        let (header, damaged) = (&frame.header, |error| HeldError::Frame(unit.offset, error));
+        let header = &frame.header;
+        let damaged = |error| HeldError::Frame(unit.offset, error);
         if let Some(hold) = HoldFrame::parse(frame).map_err(damaged)? {
             for record in hold.records().take_while(|_| hold.has_keys) {
                 self.note(key_of(&record.map_err(damaged)?), unit, true);

@@ -3,7 +3,7 @@
 //! The value is **a disk format**. It has nine bytes for each command of the record: the letter of its header, and the CRC32C of its value without
 //! quotation marks in hex. A command with another value is a new one.
 
-use crate::{header_values::unquoted, headers};
+use crate::header_values::unquoted;
 
 /// The size of an entry.
 pub const ENTRY_LEN: usize = 9;
@@ -19,17 +19,8 @@ pub const AFTER: u8 = b'a';
 pub const SPREAD: u8 = b's';
 /// The letter of `chronos-deliver-by`.
 pub const DEADLINE: u8 = b'b';
-/// An entry that says that the record was delivered as it is, so its aliases have acted and its deadline is its own. The broker removes it.
+/// An entry that says that the record was delivered as it is, so only its message id counts. The broker removes it.
 pub const RESTORED: [u8; ENTRY_LEN] = *b"r00000000";
-/// Each letter with its header.
-pub const COMMANDS: [(u8, &str); 6] = [
-    (ID, headers::MESSAGE_ID),
-    (KEY, headers::SCHEDULE_KEY),
-    (AT, headers::DELIVER_AT),
-    (AFTER, headers::DELIVER_AFTER),
-    (SPREAD, headers::DELIVER_SPREAD),
-    (DEADLINE, headers::DELIVER_BY),
-];
 
 /// Returns the entry of a command.
 pub fn entry(letter: u8, value: &[u8]) -> [u8; ENTRY_LEN] {

@@ -115,7 +115,7 @@ def test_a_merge_skips_and_repeats_nothing_or_is_refused(scratch: Path) -> None:
 
 def test_a_restore_takes_no_free_id_and_moves_no_key(scratch: Path) -> None:
     with new_node(scratch, folder_settings(scratch)) as node:
-        create_topic(node.kafka, "t", 2)
+        create_topic(node.kafka, "t", 2, {"retention.ms": "60000"})
         send_all(node.kafka, "t", ["without a key"], headers={ID: "free"})
         ctl(node, "dedup", "forget", "t", "free")
         ctl(node, "topic", "alter", "t", "-c", "cleanup.policy=compact")
@@ -127,6 +127,32 @@ def test_a_restore_takes_no_free_id_and_moves_no_key(scratch: Path) -> None:
         restore(node, scratch, "--merge")
         send(node, "t", {"new": {ID: "free"}})
         assert values(node, "t") == ["without a key", "new"] and "compact" in str(own_settings(node))
+        # The retention of the backup would remove unread records of the new topic.
+        assert "retention.ms is raised" in node.ctl("topic", "restore", "t", "--merge", "--held-only").stderr
+
+
+def test_each_kind_of_record_returns_once_and_knows_its_resend(scratch: Path) -> None:
+    with new_node(scratch, folder_settings(scratch)) as node:
+        create_topic(node.kafka, "t", 1, {"chronos.schedule.enable": "false"})
+        send(node, "t", {"a rule": {"chronos-repeat": "@every 1s", KEY: "k"}, "a cancel": {"chronos-cancel": "0"}, "no id": {ID: ""}})
+        ctl(node, "topic", "alter", "t", "--reset", "chronos.schedule.enable")
+        with_ids = {"plain": {}, "resent": {}, "fired": LATER, "undone": LATER, "held": {**LATER, KEY: "k"}}
+        with_ids = {value: {**headers, ID: value} for value, headers in with_ids.items()}
+        send(node, "t", with_ids)
+        run(node, "fire", "t", "5")
+        run(node, "cancel", "t", "6")
+        copy(node, "t", "6")
+        wait_until("the delivery", lambda: "fired" in values(node, "t"), WAIT_S)
+        copied = {name: value.decode() for name, value in list(read_all(node.kafka, "t").values())[-1].headers()}
+        send(node, "t", {"retry": copied, "later retry": {**copied, AFTER: "2d"}})
+        before = sorted(values(node, "t")), held(node, "t")
+        back_up(node)
+        ctl(node, "topic", "delete", "t")
+        send(node, "t", {"resent": with_ids["resent"]})
+        for _ in range(2):
+            restore(node, scratch, "--merge")
+            send(node, "t", with_ids)
+            assert (sorted(values(node, "t")), held(node, "t")) == before and [len(part) for part in before] == [7, 3]
 
 
 def test_a_copy_from_a_side_node_reaches_the_work_queue(scratch: Path) -> None:

@@ -178,6 +178,9 @@ impl<'a> Split<'a> {
     fn take(&mut self, record: &RecordRef<'a>, at: usize) -> Result<Effect, Refused> {
         let rules = self.rules;
         let sent = ChronosHeaders::read(record, &rules.aliases)?;
+        if sent.is_restored() {
+            return self.store_restored((record, at), &sent);
+        }
         let parsed = command::acting(&sent, rules);
         let (timing, key) = match command::of(record, &parsed, &self.held.original, rules) {
             Ok(Command::Deliver(timing, key)) => (timing, key.map(Bytes::copy_from_slice)),
@@ -239,6 +242,20 @@ impl<'a> Split<'a> {
             self.set_newest(key, Some(held));
         }
         Ok(effect)
+    }
+
+    /// Stores a delivered record that returns from a backup, unless it is a duplicate. None of its other headers acts, or is checked.
+    fn store_restored(
+        &mut self,
+        (record, at): (&RecordRef<'_>, usize),
+        sent: &ChronosHeaders<'_>,
+    ) -> Result<Effect, Refused> {
+        let id = sent.message_id().ok().flatten();
+        if self.is_duplicate(record, sent, |hash| id.map(|id| hash.of(id))) {
+            self.rest.leave_out(at);
+            return Ok(Effect::Duplicate);
+        }
+        self.store((record, at), sent, None, None)
     }
 
     /// Stores a record at once. `overdue` is its due time, if it has one.

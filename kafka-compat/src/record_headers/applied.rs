@@ -63,7 +63,6 @@ impl ChronosHeaders<'_> {
             deliver_after: new(AFTER, self.deliver_after),
             spread: new(SPREAD, self.spread),
             deadline: new(DEADLINE, self.deadline),
-            alias: self.alias.filter(|_| !self.is_restored()),
             schedule_key: (self.schedule_key).filter(|_| !(cancels_by_id && self.has_copied_key())),
             ..self
         }

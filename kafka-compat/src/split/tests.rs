@@ -297,18 +297,32 @@ fn a_topic_can_obey_copies() {
 }
 
 #[test]
-fn a_restored_record_keeps_its_alias_and_its_deadline_without_their_effects() {
+fn a_restored_record_keeps_its_headers_without_their_effects() {
     let rules = RecordRules {
         aliases: crate::record_headers::Alias::list("x-delay:after-s")
             .unwrap()
             .into(),
         ..rules()
     };
-    let sent = headers(&[("x-delay", "60"), (DEADLINE, "5"), (APPLIED, "r00000000")]);
-    let checked = check_produce(Some(batch(&[sent])), &rules).unwrap();
-    let stored = visible(&checked).remove(0);
-    assert!(checked.held.is_none() && value_of(&stored, APPLIED).is_none());
-    assert!(value_of(&stored, DEADLINE).is_some() && value_of(&stored, "x-delay").is_some());
+    for (name, value) in [
+        ("x-delay", "60"),
+        (DEADLINE, "5"),
+        (CANCEL, "0"),
+        ("chronos-repeat", "@every 1s"),
+        (MESSAGE_ID, ""),
+        (DELIVER_BY, SOON),
+    ] {
+        let sent = headers(&[(name, value), (APPLIED, "r00000000")]);
+        let checked = check_produce(Some(batch(&[sent])), &rules).unwrap();
+        let stored = visible(&checked).remove(0);
+        assert!(
+            checked.held.is_none() && value_of(&stored, name).is_some(),
+            "{name}"
+        );
+        assert_eq!(value_of(&stored, DEADLINE).is_some(), name == DEADLINE);
+        let applied = stored.last_header(APPLIED).cloned().flatten();
+        assert!(!common::applied::is_restored(applied.as_deref()), "{name}");
+    }
 }
 
 #[test]

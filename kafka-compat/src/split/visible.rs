@@ -71,7 +71,8 @@ impl<'a> VisibleRecords<'a> {
         let needs_applied = (shortened.as_ref().unwrap_or(sent)).write_applied(&mut self.applied);
         let is_restored = sent.is_restored();
         let loses_headers = shortened.is_some() || sent.has_earlier_deadline || is_restored;
-        let deadline = (sent.deadline().ok().flatten()).filter(|_| !sent.has_copied_deadline());
+        let deadline = (sent.deadline().ok().flatten())
+            .filter(|_| !sent.has_copied_deadline() && !is_restored);
         if !needs_applied && !loses_headers && deadline.is_none() {
             if let Some(changed) = &mut self.changed {
                 changed.extend_from_slice(record.encoded);

@@ -12,7 +12,11 @@ use tokio::time::{Instant, sleep};
 use tonic::Code;
 
 use super::{client::Client, other_node::OtherNode};
-use crate::{grpc, record_headers::MESSAGE_ID, time::millis};
+use crate::{
+    grpc,
+    record_headers::{COPIED_ID, MESSAGE_ID},
+    time::millis,
+};
 
 /// The limits of a request: its records and their headers, and the bytes of a key or value.
 const ENTRIES_MAX: usize = 1_000;
@@ -257,9 +261,9 @@ impl Copies {
                     .extract_if(.., |record| copied.contains(&record.schedule_id))
                     .count();
                 self.counts.duplicate += i64::try_from(duplicates)?;
-                for records in self.requests(page) {
+                for mut records in self.requests(page) {
                     let held = pb::HeldRecords {
-                        id_owners: self.id_owners(source, partition, &records).await?,
+                        id_owners: self.id_owners(source, partition, &mut records).await?,
                         log_end_offset,
                         follow_delivered: self.follow_delivered,
                         ..source.with_topic(records)
@@ -272,29 +276,55 @@ impl Copies {
     }
 
     /// Returns the schedule ids of the records whose copies keep their message ids, so that a restored topic knows them if they are sent again.
+    /// The copy that an undo has made gets the id of its cancelled original back.
     async fn id_owners(
         &self,
         source: &OtherNode,
         partition: i32,
-        records: &[pb::ScheduledMessage],
+        records: &mut [pb::ScheduledMessage],
     ) -> anyhow::Result<Vec<i64>> {
-        let records = records.iter().filter(|_| self.follow_delivered);
-        let with_ids = records.filter_map(|record| {
-            let header = record
+        if !self.follow_delivered {
+            return Ok(Vec::new());
+        }
+        let value = |record: &pb::ScheduledMessage, name: &str| {
+            record
                 .headers
                 .iter()
-                .rfind(|header| header.key == MESSAGE_ID)?;
-            Some((record.schedule_id, header.value.as_deref()?))
-        });
-        let with_ids: Vec<_> = with_ids.collect();
+                .rfind(|header| header.key == name)?
+                .value
+                .clone()
+        };
+        let ids = records
+            .iter()
+            .flat_map(|record| [MESSAGE_ID, COPIED_ID].map(|name| value(record, name)));
+        let ids: Vec<_> = ids.flatten().collect();
         let owners = source
-            .owners_of(partition, with_ids.iter().map(|(_, id)| *id))
+            .owners_of(partition, ids.iter().map(AsRef::as_ref))
             .await;
         let owners = owners.context(SOURCE_FAILED)?;
-        let own = with_ids
-            .iter()
-            .filter(|(record, id)| owners.get(*id) == Some(record));
-        Ok(own.map(|(record, _)| *record).collect())
+        let mut found = Vec::new();
+        for record in records {
+            let Some(id) = value(record, MESSAGE_ID) else {
+                continue;
+            };
+            let cancelled = value(record, COPIED_ID).and_then(|first| owners.get(&first));
+            if cancelled.is_some_and(|original| {
+                id == format!("copy/{}/{partition}/{original}", source.topic.topic_id)
+            }) {
+                let first = value(record, COPIED_ID);
+                record
+                    .headers
+                    .retain(|header| ![MESSAGE_ID, COPIED_ID].contains(&header.key.as_str()));
+                record.headers.push(pb::Header {
+                    key: MESSAGE_ID.into(),
+                    value: first,
+                });
+                found.push(record.schedule_id);
+            } else if owners.get(&id) == Some(&record.schedule_id) {
+                found.push(record.schedule_id);
+            }
+        }
+        Ok(found)
     }
 
     /// Divides a page into the records of requests. Counts those that no request can have.

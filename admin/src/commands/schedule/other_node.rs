@@ -117,6 +117,22 @@ impl OtherNode {
             .collect())
     }
 
+    /// Returns the schedule ids of the held records of a partition.
+    pub(in crate::commands) async fn held_ids(
+        &self,
+        partition: i32,
+    ) -> anyhow::Result<HashSet<i64>> {
+        let mut pages = self.list(self.all_of(partition));
+        if let Some(request) = &mut pages.request {
+            request.with_values = false;
+        }
+        let mut ids = HashSet::new();
+        while let Some(page) = pages.next().await? {
+            ids.extend(page.iter().map(|record| record.schedule_id));
+        }
+        Ok(ids)
+    }
+
     /// Returns the end of a partition's log. All its schedule ids are lower.
     pub(super) async fn log_end(&self, partition: i32) -> anyhow::Result<i64> {
         let request = pb::GetPartitionRequest {

@@ -88,6 +88,7 @@ async fn restore(target: &Target, format: Format, args: &RestoreArgs) -> anyhow:
     let name = &args.name;
     let bootstrap = target.bootstrap().await?;
     let admin = grpc::connect(&target.admin().await?, Some(BULK_TIMEOUT)).await?;
+    checks::check_release(&admin).await?;
     let existing = find_topic(&admin, name).await?;
     ensure!(
         existing.is_none() || args.merge,
@@ -157,7 +158,8 @@ impl Restore<'_> {
             settings::own(old),
             existing.map(settings::own).unwrap_or_default(),
         );
-        let unread_ms = self.oldest_unread()?.map(|ms| now_ms().saturating_sub(ms));
+        let oldest_unread = self.oldest_unread(existing.is_some()).await?;
+        let unread_ms = oldest_unread.map(|ms| now_ms().saturating_sub(ms));
         let by_time = unread_ms.and_then(|age_ms| settings::keep_by_time(&mut wanted, old, age_ms));
         let topic = self
             .prepare_topic(existing, settings::during_copy(&wanted, old.held > 0))
@@ -234,16 +236,28 @@ impl Restore<'_> {
         Ok(count)
     }
 
-    /// Returns the lowest timestamp of the next records of the groups. Without a group, each record of a partition counts as unread.
-    fn oldest_unread(&self) -> anyhow::Result<Option<i64>> {
+    /// Returns the lowest timestamp of an unread record, among those to copy and those that the topic has.
+    async fn oldest_unread(&self, has_topic: bool) -> anyhow::Result<Option<i64>> {
         let mut times = Vec::new();
-        for partition in self.partitions().filter(|_| !self.args.held_only) {
-            let places = self
-                .groups
+        if !self.args.held_only {
+            times.extend(self.next_times(&self.source_records, &self.groups)?);
+        }
+        if has_topic {
+            let name = &self.args.name;
+            let topic = TopicReader::open(&self.bootstrap, name, Isolation::Uncommitted).await?;
+            times.extend(self.next_times(&topic, &read_groups(&self.admin, name).await?)?);
+        }
+        Ok(times.into_iter().min())
+    }
+
+    /// Returns the timestamp of the first unread record of each partition. Without a group, each record is unread.
+    fn next_times(&self, topic: &TopicReader, groups: &Groups) -> anyhow::Result<Vec<i64>> {
+        let mut times = Vec::new();
+        for partition in self.partitions() {
+            let places = groups
                 .values()
                 .filter_map(|places| places.offsets.get(&partition));
-            let next = self
-                .source_records
+            let next = topic
                 .read_from(partition, places.min().copied().unwrap_or(0))
                 .next();
             times.extend(
@@ -251,7 +265,7 @@ impl Restore<'_> {
                     .and_then(|record| record.timestamp().to_millis()),
             );
         }
-        Ok(times.into_iter().min())
+        Ok(times)
     }
 
     /// Creates the topic with these settings, or changes it.

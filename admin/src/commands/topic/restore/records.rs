@@ -2,9 +2,12 @@
 //!
 //! Each copy names its original in a header, and one batch is in flight at a time. So the topic itself says where an interrupted copy continues.
 
-use std::{borrow::Cow, collections::HashMap};
+use std::{
+    borrow::Cow,
+    collections::{HashMap, HashSet},
+};
 
-use anyhow::{Context, ensure};
+use anyhow::Context;
 use bytes::Bytes;
 use common::{applied, effect::Effect};
 use proto::admin::v1 as pb;
@@ -92,28 +95,65 @@ pub(super) struct Originals<'a> {
     pub(super) reads_headers: bool,
 }
 
-/// Returns the copy of a record. Its headers count as copied, so none acts again. `owners` has the message ids that are taken in the old topic.
+/// The relation of a delivered record to its message id.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum IdUse {
+    /// The record has taken the id. Its copy is a duplicate if the producer has sent it to the new topic.
+    Own,
+    /// The copy keeps the id, and takes it if it is free.
+    Shared,
+    /// The id is free, or belongs to another record, so the copy must not take it.
+    Other,
+}
+
+/// The owners of message ids in a partition of the old topic.
+struct Owners<'a> {
+    /// The offset or the schedule id of the record of each taken id; `None` if the topic keeps no ids.
+    by_id: Option<HashMap<Bytes, i64>>,
+    /// The schedule ids of the held records.
+    held: &'a HashSet<i64>,
+}
+
+impl Owners<'_> {
+    /// A record that was held names its schedule id in a header, which consumers can have copied.
+    fn use_of(&self, id: &[u8], offset: i64, schedule_id: Option<i64>) -> IdUse {
+        match self.by_id.as_ref().map(|owners| owners.get(id)) {
+            None => IdUse::Shared,
+            Some(Some(owner)) if *owner == offset => IdUse::Own,
+            Some(Some(owner)) if Some(*owner) == schedule_id && !self.held.contains(owner) => {
+                IdUse::Shared
+            }
+            Some(_) => IdUse::Other,
+        }
+    }
+}
+
+/// Returns the copy of a record. It is marked as restored, so that none of its headers acts again.
 fn copy_of<'a>(
     record: &'a BorrowedMessage<'_>,
     source: &Originals<'_>,
-    owners: &HashMap<Bytes, i64>,
+    owners: &Owners<'_>,
 ) -> anyhow::Result<Record<'a>> {
     let all = record_headers::of(record)
         .with_context(|| format!("cannot read the headers at offset {}", record.offset()))?;
     let mut headers: Vec<_> = all
         .map(|(name, value)| (Cow::from(name), value.map(Cow::from)))
         .collect();
-    let schedule_id = record_headers::value(record, SCHEDULE_ID)
-        .and_then(|id| str::from_utf8(id).ok()?.parse().ok());
-    let owner = record_headers::value(record, MESSAGE_ID).and_then(|id| owners.get(id).copied());
-    let is_owner = owner.is_some() && [Some(record.offset()), schedule_id].contains(&owner);
-    // The copy would take an id that is free, or that belongs to another record.
-    if source.node.keeps_ids() && !is_owner {
-        for (name, _) in headers
-            .iter_mut()
-            .filter(|(name, _)| *name == MESSAGE_ID.as_bytes())
-        {
-            *name = COPIED_ID.as_bytes().into();
+    let mut mark = applied::RESTORED.to_vec();
+    if let Some(id) = record_headers::value(record, MESSAGE_ID) {
+        let schedule_id = record_headers::value(record, SCHEDULE_ID)
+            .and_then(|id| str::from_utf8(id).ok()?.parse().ok());
+        match owners.use_of(id, record.offset(), schedule_id) {
+            IdUse::Own => {}
+            IdUse::Shared => mark.extend(applied::entry(applied::ID, id)),
+            IdUse::Other => {
+                for (name, _) in headers
+                    .iter_mut()
+                    .filter(|(name, _)| *name == MESSAGE_ID.as_bytes())
+                {
+                    *name = COPIED_ID.as_bytes().into();
+                }
+            }
         }
     }
     let mut set = |name: &'static str, value: Vec<u8>| {
@@ -121,16 +161,7 @@ fn copy_of<'a>(
         headers.push((name.as_bytes().into(), Some(value.into())));
     };
     if source.reads_headers {
-        let commands = applied::COMMANDS.iter().filter_map(|(letter, name)| {
-            Some(applied::entry(
-                *letter,
-                record_headers::value(record, name)?,
-            ))
-        });
-        set(
-            APPLIED,
-            commands.chain([applied::RESTORED]).flatten().collect(),
-        );
+        set(APPLIED, mark);
     }
     set(
         RESTORED_FROM,
@@ -151,6 +182,7 @@ pub(super) async fn copy(
     partition: i32,
     from: i64,
 ) -> anyhow::Result<usize> {
+    let held = source.node.held_ids(partition).await?;
     let mut records = source.records.read_from(partition, from);
     let mut count = 0;
     loop {
@@ -171,7 +203,11 @@ pub(super) async fn copy(
         let ids = originals
             .iter()
             .filter_map(|record| record_headers::value(record, MESSAGE_ID));
-        let owners = source.node.owners_of(partition, ids).await?;
+        let by_id = source.node.owners_of(partition, ids).await?;
+        let owners = Owners {
+            by_id: source.node.keeps_ids().then_some(by_id),
+            held: &held,
+        };
         let copies = originals
             .iter()
             .map(|record| copy_of(record, source, &owners));
@@ -182,15 +218,11 @@ pub(super) async fn copy(
                 .send(left, &|_| partition)
                 .await
                 .map_err(|failure| failure.error)?;
-            let other = acks
+            let stored = acks
                 .iter()
-                .find(|ack| ack.effect.is_some_and(|effect| effect != Effect::Delivered));
-            ensure!(
-                other.is_none(),
-                "the topic has not stored a copy as a delivered record: {other:?}"
-            );
+                .filter(|ack| ack.effect != Some(Effect::Duplicate));
+            count += stored.count();
             left = left.get(acks.len()..).unwrap_or_default();
-            count += acks.len();
         }
     }
 }
@@ -198,6 +230,32 @@ pub(super) async fn copy(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_the_owner_of_an_id_takes_it() {
+        let held = HashSet::from([7]);
+        let by_id = [("plain", 9), ("fired", 5), ("held", 7)].map(|(id, owner)| (id.into(), owner));
+        let mut owners = Owners {
+            by_id: Some(by_id.into()),
+            held: &held,
+        };
+        for (id, schedule_id, expected) in [
+            ("plain", None, IdUse::Own),
+            ("fired", Some(5), IdUse::Shared),
+            ("fired", Some(6), IdUse::Other),
+            ("fired", None, IdUse::Other),
+            ("held", Some(7), IdUse::Other),
+            ("free", Some(5), IdUse::Other),
+        ] {
+            assert_eq!(
+                owners.use_of(id.as_bytes(), 9, schedule_id),
+                expected,
+                "{id} {schedule_id:?}"
+            );
+        }
+        owners.by_id = None;
+        assert_eq!(owners.use_of(b"free", 9, None), IdUse::Shared);
+    }
 
     #[test]
     fn a_group_passes_only_over_copies_of_finished_records() {

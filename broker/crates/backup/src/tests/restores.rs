@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use object_store::ObjectStoreExt;
-use output::time::When;
 
 use super::{store::Fault, *};
 
@@ -42,7 +41,11 @@ async fn refusal(cluster: &TestCluster, bucket: Bucket) -> String {
 fn advised(message: &str) -> Option<Choice> {
     let (from, at) = message.split_once("add --from ")?.1.split_once(" --at ")?;
     let at = Some(TimestampMs(
-        at.lines().next()?.parse::<When>().unwrap().ms(),
+        at.lines()
+            .next()?
+            .parse::<jiff::Timestamp>()
+            .unwrap()
+            .as_millisecond(),
     ));
     Some(Choice {
         at,

@@ -60,3 +60,6 @@ pub const PULLED_FROM: &str = "__pull.source";
 
 /// The commands that a record with a delivery time loses, also if it was overdue and never held. A copy of it would otherwise act with them.
 pub const ONLY_WHILE_HELD: [&str; 3] = [SCHEDULE_KEY, DELIVER_SPREAD, DELIVER_BY];
+
+/// The longest message id or schedule key, in bytes.
+pub const ID_LEN_MAX: usize = 256;

@@ -12,6 +12,7 @@ mod repeat;
 mod set_aside;
 mod values;
 
+pub use common::headers::ID_LEN_MAX;
 pub use common::{header_values::MILLIS_MIN, headers::*};
 use storage::{
     record::{Header, HeaderRef, RecordError, RecordRef},
@@ -39,9 +40,6 @@ const RESERVED: [&str; 6] = [
     REPEAT_STATE,
     SET_ASIDE,
 ];
-
-/// The longest message id or schedule key, in bytes.
-pub const ID_LEN_MAX: usize = 256;
 
 /// How a topic treats the headers of produced records.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

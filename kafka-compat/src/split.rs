@@ -1,6 +1,7 @@
 //! Splits a produced batch into held records, cancels, and records that are stored at once.
 
 mod command;
+mod kept_headers;
 mod refused;
 mod report;
 mod timing;
@@ -13,12 +14,15 @@ use recurrence::Schedule;
 use storage::{
     batch::{BatchHeader, BatchView, HEADER_LEN},
     frame::{Hold, Holds},
-    record::{Header, Record, RecordError, RecordRef, put_header, put_nullable_header},
+    record::{Header, Record, RecordRef, put_header, put_nullable_header},
     units::{DueTime, ScheduleId, TimestampMs},
 };
 
 pub use self::report::{BatchReport, CancelTarget, Placement};
-use self::{command::Command, refused::Refused, timing::Timing, visible::VisibleRecords};
+use self::{
+    command::Command, kept_headers::copy_headers, refused::Refused, timing::Timing,
+    visible::VisibleRecords,
+};
 use crate::{
     message_ids::{MessageId, MessageIdHash},
     record_headers::{
@@ -487,23 +491,6 @@ impl<'a> Split<'a> {
             holds.push_replaced(record);
         }
     }
-}
-
-/// Appends the headers of a record for whose names `keeps` returns true. Returns their number.
-pub(crate) fn copy_headers(
-    record: &RecordRef<'_>,
-    keeps: impl Fn(&[u8]) -> bool,
-    out: &mut Vec<u8>,
-) -> Result<usize, RecordError> {
-    let mut count = 0;
-    for header in record.headers() {
-        let header = header?;
-        if keeps(header.name) {
-            out.extend_from_slice(header.encoded);
-            count += 1;
-        }
-    }
-    Ok(count)
 }
 
 #[cfg(test)]

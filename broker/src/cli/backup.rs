@@ -294,7 +294,8 @@ impl Progress {
             let mut state = self.0.lock();
             state.done = Some(share(done));
             if state.outage_at.is_some_and(|at| at > began) {
-                (began, done_before) = (Instant::now(), done);
+                began = Instant::now();
+                done_before = done;
                 output::warn(&format!("{}; the restore continues", share(done)));
             } else if printed.elapsed() >= PROGRESS_EVERY && began.elapsed() >= PROGRESS_EVERY {
                 printed = Instant::now();

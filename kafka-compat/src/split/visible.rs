@@ -88,7 +88,7 @@ impl<'a> VisibleRecords<'a> {
                         && ONLY_WHILE_HELD.iter().any(|lost| lost.as_bytes() == name)
             };
             let keeps = |name: &[u8]| name != APPLIED.as_bytes() && !is_lost(name);
-            super::copy_headers(record, keeps, &mut self.headers)?
+            super::kept_headers::copy_headers(record, keeps, &mut self.headers)?
         } else {
             let (count, headers) = record.encoded_headers();
             self.headers.extend_from_slice(headers);

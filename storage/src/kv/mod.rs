@@ -298,7 +298,7 @@ impl Kv {
     /// all writes until it has noticed that.
     #[expect(
         clippy::disallowed_methods,
-        reason = "the caller has a thread of its own"
+        reason = "RocksDB does not signal its recovery, and callers may block"
     )]
     pub fn write_after_full_disk(&self, writes: &Writes) -> Result<(), KvError> {
         let attempt = || self.write(Writes(WriteBatch::from_data(writes.0.data())));

@@ -15,7 +15,7 @@ use crate::{
 
 /// A group, and the offset of its first unfinished record in each partition that it has begun.
 #[derive(Clone, Debug, Default)]
-pub(in crate::commands) struct Places {
+pub(in crate::commands) struct GroupOffsets {
     pub(in crate::commands) is_share_group: bool,
     pub(in crate::commands) has_members: bool,
     pub(in crate::commands) offsets: BTreeMap<i32, i64>,
@@ -25,7 +25,7 @@ pub(in crate::commands) struct Places {
 pub(in crate::commands) async fn read(
     channel: &Channel,
     topic: &str,
-) -> anyhow::Result<BTreeMap<String, Places>> {
+) -> anyhow::Result<BTreeMap<String, GroupOffsets>> {
     let mut client = GroupServiceClient::new(channel.clone()).max_decoding_message_size(usize::MAX);
     let mut all = BTreeMap::new();
     let mut request = pb::ListGroupsRequest::default();
@@ -46,7 +46,7 @@ pub(in crate::commands) async fn read(
                 .offsets
                 .iter()
                 .filter(|at| at.topic == topic && at.committed_offset >= 0);
-            let places = Places {
+            let places = GroupOffsets {
                 is_share_group: summary.r#type == "share",
                 has_members: !group.members.is_empty(),
                 offsets: offsets
@@ -67,7 +67,7 @@ pub(in crate::commands) async fn set(
     cluster: &mut Cluster,
     group: &str,
     topic: &str,
-    places: &Places,
+    places: &GroupOffsets,
 ) -> anyhow::Result<()> {
     let failed = || {
         format!(

@@ -348,7 +348,8 @@ impl Copies {
             } else {
                 if bytes + len > REQUEST_BYTES_MAX || headers + record.headers.len() > ENTRIES_MAX {
                     requests.push(std::mem::take(&mut records));
-                    (bytes, headers) = (0, 0);
+                    bytes = 0;
+                    headers = 0;
                 }
                 bytes += len;
                 headers += record.headers.len();

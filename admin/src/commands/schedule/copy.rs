@@ -15,7 +15,7 @@ use super::{
     progress::with_held_count,
 };
 use crate::{
-    commands::group::places::{self, Places},
+    commands::group::places::{self, GroupOffsets},
     grpc,
     target::Target,
     time::{When, now_ms, timestamp},
@@ -167,7 +167,7 @@ async fn begin_groups(
         let offsets = starts
             .filter_map(|(place, start)| Some((place.partition, start.ok()?)))
             .collect();
-        places::set(&mut cluster, &id, topic, &Places { offsets, ..now }).await?;
+        places::set(&mut cluster, &id, topic, &GroupOffsets { offsets, ..now }).await?;
     }
     Ok(())
 }

@@ -15,7 +15,7 @@ use crate::{
     address::{self, ADMIN_PORT},
     contexts::Node,
     grpc,
-    record_headers::MESSAGE_ID,
+    record_headers::{ID_LEN_MAX, MESSAGE_ID},
     target::{Named, Target},
 };
 
@@ -24,8 +24,6 @@ pub(in crate::commands) const WITHOUT_IDS: [(&str, &str); 2] = [
     ("chronos.dedup.window.ms", "0"),
     ("chronos.schedule.enable", "false"),
 ];
-/// A longer header is no message id.
-const ID_BYTES_MAX: usize = 256;
 
 /// A topic on another node.
 pub(in crate::commands) struct OtherNode {
@@ -96,7 +94,7 @@ impl OtherNode {
         ids: impl Iterator<Item = &[u8]>,
     ) -> anyhow::Result<HashMap<Bytes, i64>> {
         let message_ids: Vec<_> = ids
-            .filter(|id| (1..=ID_BYTES_MAX).contains(&id.len()))
+            .filter(|id| (1..=ID_LEN_MAX).contains(&id.len()))
             .map(Bytes::copy_from_slice)
             .collect();
         if message_ids.is_empty() || !self.keeps_ids() {

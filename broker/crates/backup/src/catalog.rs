@@ -191,29 +191,24 @@ impl Catalog {
         let newest = last_points(&named, &partial)
             .into_iter()
             .max_by_key(|last| last.point.time);
-        let later = best(&named, &partial)
-            .into_iter()
-            .chain(newest)
-            .find_map(|later| {
-                let why = later.point.problem.as_ref()?;
-                let name = &later.generation.name;
-                let is_best =
-                    best(&named, &partial).is_some_and(|best| best.generation.name == *name);
-                // A full copy that is under way is passed over. Beside a generation with points of the same rounds, it has nothing newer.
-                let from = if is_best {
-                    String::new()
-                } else {
-                    format!(" --from {name}")
-                };
-                let is_beside =
-                    !is_best && found.is_some_and(|found| found.point.time > name.began);
-                let is_later =
-                    !is_beside && found.is_none_or(|found| found.point.time < later.point.time);
-                let time = rfc3339(later.point.time);
-                is_later.then(|| {
-                    format!("--allow-partial{from} takes the partial point of {time}: {why}")
-                })
-            });
+        let best_partial = best(&named, &partial);
+        let later = best_partial.into_iter().chain(newest).find_map(|later| {
+            let why = later.point.problem.as_ref()?;
+            let name = &later.generation.name;
+            let is_best = best_partial.is_some_and(|best| best.generation.name == *name);
+            // A full copy that is under way is passed over. Beside a generation with points of the same rounds, it has nothing newer.
+            let from = if is_best {
+                String::new()
+            } else {
+                format!(" --from {name}")
+            };
+            let is_beside = !is_best && found.is_some_and(|found| found.point.time > name.began);
+            let is_later =
+                !is_beside && found.is_none_or(|found| found.point.time < later.point.time);
+            let time = rfc3339(later.point.time);
+            is_later
+                .then(|| format!("--allow-partial{from} takes the partial point of {time}: {why}"))
+        });
         let Some(found) = found else {
             if let Some(topic) = &choice.topic {
                 let of_any_id = Choice {

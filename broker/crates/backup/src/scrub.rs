@@ -156,6 +156,7 @@ impl Scrub {
             && self.free_at.max(Instant::now()) < until
             && let Some(&object) = self.left.front()
         {
+            // This pause keeps the reads within `backup.max.bytes.per.second`.
             tokio::time::sleep_until(self.free_at).await;
             match loss_of(bucket, generation, object).await {
                 Ok(None) => {}

@@ -15,7 +15,7 @@ use rdkafka::Message;
 use super::{
     Restore,
     groups::read_groups,
-    records::{Contents, Place},
+    records::{Contents, GroupPosition},
 };
 use crate::{
     commands::topic_reader::{Isolation, TopicReader},
@@ -99,7 +99,7 @@ impl Restore<'_> {
                 .read_from(partition, contents.copied_to)
                 .next()
                 .transpose()?;
-            let would_repeat = |place: &Place| {
+            let would_repeat = |place: &GroupPosition| {
                 place.unread.is_some()
                     && next
                         .as_ref()

@@ -7,11 +7,11 @@ use common::Retry;
 
 use super::{
     Restore,
-    records::{Contents, Place},
+    records::{Contents, GroupPosition},
 };
 use crate::{
     commands::{
-        group::places::{self, Places},
+        group::places::{self, GroupOffsets},
         topic_reader::{Isolation, TopicReader},
     },
     grpc::Channel,
@@ -20,7 +20,7 @@ use crate::{
 };
 
 /// Groups by id.
-pub(super) type Groups = BTreeMap<String, Places>;
+pub(super) type Groups = BTreeMap<String, GroupOffsets>;
 
 /// Reads the groups, and waits while their coordinators load them.
 pub(super) async fn read_groups(admin: &Channel, topic: &str) -> anyhow::Result<Groups> {
@@ -35,12 +35,16 @@ pub(super) async fn read_groups(admin: &Channel, topic: &str) -> anyhow::Result<
 
 impl Restore<'_> {
     /// Returns the groups that had a place in a partition, and those places. `now` has the groups of the cluster.
-    pub(super) fn places_in(&self, partition: i32, now: &Groups) -> (Vec<&String>, Vec<Place>) {
+    pub(super) fn places_in(
+        &self,
+        partition: i32,
+        now: &Groups,
+    ) -> (Vec<&String>, Vec<GroupPosition>) {
         let found = self.groups.iter().filter_map(|(id, places)| {
             let now = now
                 .get(id)
                 .and_then(|places| places.offsets.get(&partition));
-            let place = Place {
+            let place = GroupPosition {
                 in_backup: *places.offsets.get(&partition)?,
                 now: now.copied().unwrap_or(0),
                 unread: None,

@@ -28,7 +28,7 @@ const BYTES_AT_ONCE: usize = 4 << 20;
 
 /// The place of a group in a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Place {
+pub(super) struct GroupPosition {
     /// The group had finished the originals below this offset.
     pub(super) in_backup: i64,
     /// Its offset in the new topic; 0 without one.
@@ -48,7 +48,7 @@ pub(super) struct Contents {
 
 impl Contents {
     /// Takes the next record, with the offset that its header names. A consumer that copies headers repeats an earlier offset.
-    fn observe(&mut self, offset: i64, original: Option<i64>, places: &mut [Place]) {
+    fn observe(&mut self, offset: i64, original: Option<i64>, places: &mut [GroupPosition]) {
         let original = original.filter(|original| *original >= self.copied_to);
         self.copied_to = original.map_or(self.copied_to, |original| original + 1);
         self.end = offset + 1;
@@ -59,12 +59,12 @@ impl Contents {
         }
     }
 
-    /// Reads a partition of the new topic, and fills in [`Place::unread`].
+    /// Reads a partition of the new topic, and fills in [`GroupPosition::unread`].
     pub(super) async fn read(
         topic: &TopicReader,
         partition: i32,
         source_id: &str,
-        places: &mut [Place],
+        places: &mut [GroupPosition],
     ) -> anyhow::Result<Self> {
         let mut contents = Self::default();
         for record in topic.read_from(partition, 0) {
@@ -276,7 +276,7 @@ mod tests {
             (99, 14, None),
         ] {
             let mut contents = Contents::default();
-            let mut places = [Place {
+            let mut places = [GroupPosition {
                 in_backup,
                 now,
                 unread: None,

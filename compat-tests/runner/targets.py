@@ -98,6 +98,7 @@ LONG_TARGETS: dict[str, list[Step]] = {
         marked("test-cluster"),
         again("tests/cluster/three_nodes.rs"),
         again("share_groups/test_kills.py", CHRONOS_SHARE_KILLS=30),
+        again("held_records/test_order_service.py", CHRONOS_ORDERS=10_000),
         again("held_records/test_many.py", "torture"),
         LINKS,
         marked("test-upgrade"),

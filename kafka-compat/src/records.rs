@@ -33,7 +33,7 @@ pub use self::schedule_rules::{CheckedKeys, HeldOverdue, ScheduleRules};
 pub use self::stored::{
     Unreadable, cut, decode, first_record_at_or_after, latest_record, offsets, plain, plain_within,
 };
-pub use crate::split::{BatchReport, CancelTarget, HeldBatch, Placement, Upsert};
+pub use crate::split::{BatchReport, HeldBatch, Placement, Upsert};
 
 const CODEC_ZSTD: u8 = 4;
 /// Size of the fields that the length of a batch does not count: base offset and length.
@@ -69,7 +69,7 @@ pub struct RecordRules {
     pub max_delay_ms: i64,
     /// Whether all nodes know schedules, spreads and deadlines.
     pub is_upgraded: bool,
-    /// Whether all nodes know that overdue records lose their schedule keys.
+    /// Whether all nodes know the commands of transactions, and that overdue records lose their schedule keys.
     pub has_cancel_level: bool,
     /// The overdue records that are held, except in transactions.
     pub held_overdue: HeldOverdue,

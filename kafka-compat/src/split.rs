@@ -13,12 +13,12 @@ use kafka_protocol::indexmap::IndexMap;
 use recurrence::Schedule;
 use storage::{
     batch::{BatchHeader, BatchView, HEADER_LEN},
-    frame::{Hold, Holds},
+    frame::{CancelTarget, Hold, Holds},
     record::{Header, Record, RecordRef, put_header, put_nullable_header},
     units::{DueTime, ScheduleId, TimestampMs},
 };
 
-pub use self::report::{BatchReport, CancelTarget, Placement};
+pub use self::report::{BatchReport, Placement};
 use self::{
     command::Command, kept_headers::copy_headers, refused::Refused, timing::Timing,
     visible::VisibleRecords,
@@ -43,6 +43,8 @@ pub struct HeldBatch {
     pub cancels: Vec<ScheduleId>,
     /// The schedule keys in the batch, each once. Held records of earlier batches with these keys are replaced.
     pub keys: Vec<Bytes>,
+    /// The schedule keys of the records that are stored at once.
+    pub stored_keys: Vec<Bytes>,
     /// The held records that are recurring schedules.
     pub upserts: Vec<Upsert>,
     /// The records that are stored at once, at their original offsets.
@@ -100,6 +102,7 @@ pub(crate) fn split(
             holds: Holds::default(),
             cancels: Vec::new(),
             keys: Vec::new(),
+            stored_keys: Vec::new(),
             upserts: Vec::new(),
             rest: None,
             report: BatchReport::default(),
@@ -284,6 +287,7 @@ impl<'a> Split<'a> {
                     ..Record::default()
                 });
             }
+            self.held.stored_keys.push(key.clone());
             self.set_newest(key, None);
         }
         self.rest.push((record, at), sent, loses_commands)?;

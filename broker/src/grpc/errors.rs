@@ -100,7 +100,9 @@ pub(super) fn held_status(error: &HeldError) -> Status {
         }
         HeldError::DamagedReplica(_) => not_leader(message),
         HeldError::RequestIdReused => invalid("request_id", message),
-        HeldError::Undecided(_) => unavailable("TRANSACTION_UNDECIDED", message),
+        HeldError::Undecided(_) | HeldError::KeyUndecided => {
+            unavailable("TRANSACTION_UNDECIDED", message)
+        }
         HeldError::NotRecurring => status(Code::FailedPrecondition, "NOT_RECURRING", message),
         HeldError::Rule(_) => status(Code::FailedPrecondition, "INVALID_RULE", message),
         HeldError::TooManyMoved => status(Code::ResourceExhausted, "TOO_MANY_MOVED", message),

@@ -33,16 +33,17 @@ pub(super) fn of<'a>(
 ) -> Result<Command<'a>, HeaderRefused> {
     parsed.check_names()?;
     parsed.message_id()?;
-    // An abort could not undo the effect of these headers on other held records.
-    let refuse_in_transaction = |header: &str| {
-        if batch.is_transactional() {
-            let why = format!("{header} is not possible in a transaction");
+    let check_level = |header: &str| {
+        if batch.is_transactional() && !rules.has_cancel_level {
+            let why = format!(
+                "{header} is not possible in a transaction below cluster level 4; upgrade all nodes, and run chronosctl cluster finish-upgrade"
+            );
             return Err(HeaderRefused::Malformed(why));
         }
         Ok(())
     };
     if let Some(cancelled) = parsed.cancelled()? {
-        refuse_in_transaction(CANCEL)?;
+        check_level(CANCEL)?;
         if matches!(cancelled, Cancelled::Key(_)) {
             check_partition(record, rules)?;
         }
@@ -57,7 +58,7 @@ pub(super) fn of<'a>(
         && parsed.has_copied_key();
     let key = parsed.schedule_key()?.filter(|_| !is_plain_copy);
     if key.is_some() {
-        refuse_in_transaction(SCHEDULE_KEY)?;
+        check_level(SCHEDULE_KEY)?;
         check_partition(record, rules)?;
     }
     Ok(Command::Deliver(timing, key))

@@ -1,8 +1,7 @@
 //! Notes what the records of a split batch have done, and where their keys lie.
 
-use bytes::Bytes;
 use common::{effect::Effect, partitioner::Partitioner};
-use storage::units::ScheduleId;
+use storage::frame::CancelTarget;
 
 /// So many keyed records of a batch are compared with the partitioners.
 const PLACEMENTS_MAX: usize = 16;
@@ -18,15 +17,6 @@ pub struct BatchReport {
     pub held_duplicates: Vec<i32>,
     /// The first records with a schedule key and a record key, if the topic has several partitions.
     pub placements: Vec<Placement>,
-}
-
-/// The held record that a cancel names.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum CancelTarget {
-    /// The record with this schedule id.
-    Id(ScheduleId),
-    /// The record with this schedule key.
-    Key(Bytes),
 }
 
 /// The partitioners that would have sent a record to its partition.

@@ -58,7 +58,10 @@ impl CancelFrame {
         let has_due = match read_format(&mut b)? {
             FrameFormat::Cancel1 => false,
             FrameFormat::Cancel2 => true,
-            FrameFormat::Hold1 | FrameFormat::Hold2 | FrameFormat::Forget1 => return Ok(None),
+            FrameFormat::Hold1
+            | FrameFormat::Hold2
+            | FrameFormat::Forget1
+            | FrameFormat::Commands1 => return Ok(None),
         };
         let entry_len = if has_due {
             CANCEL_ENTRY_LEN

@@ -2,7 +2,9 @@
 
 use bytes::{Buf, BufMut, Bytes};
 
-use super::{FrameError, FrameFormat, KIND_FORGET, alone, kind, narrow, put_format};
+use super::{
+    FrameError, FrameFormat, KIND_FORGET, alone, kind, narrow, put_format, put_sized, sized,
+};
 use crate::{
     batch::{BatchHeader, BatchView},
     units::TimestampMs,
@@ -64,23 +66,6 @@ impl ForgetFrame {
         }
         body.into()
     }
-}
-
-fn sized(b: &mut Bytes) -> Result<Bytes, FrameError> {
-    if b.remaining() < 2 {
-        return Err(FrameError::Cut);
-    }
-    let len = usize::from(b.get_u16());
-    if b.remaining() < len {
-        return Err(FrameError::Cut);
-    }
-    Ok(b.split_to(len))
-}
-
-fn put_sized(body: &mut Vec<u8>, bytes: &[u8]) {
-    let len = u16::try_from(bytes.len()).unwrap_or(u16::MAX);
-    body.put_u16(len);
-    body.put_slice(bytes.get(..usize::from(len)).unwrap_or(bytes));
 }
 
 #[cfg(test)]

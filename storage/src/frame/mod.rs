@@ -2,7 +2,7 @@
 //!
 //! A hidden frame is a v2 batch with attribute bit 14. Its body begins with
 //! ```text
-//! 0  kind      u8   1 HOLD, 2 CANCEL, 3 FORGET
+//! 0  kind      u8   1 HOLD, 2 CANCEL, 3 FORGET, 4 COMMANDS
 //! 1  version   u8   1; of CANCEL 2; of a HOLD with an occurrence of a schedule 2
 //! 2  flags     u16  of HOLD: bit 0, a record has a schedule key; bit 1, `answer_offset` is an offset of the log; bit 2, the last
 //!                   entries are replaced records; else 0
@@ -45,13 +45,24 @@
 //!  .  count             u32
 //!  .  entries: length u16, the message id
 //! ```
+//!
+//! **COMMANDS** has the cancels and schedule keys of a transaction. In the unit of a produced batch, its header is transactional and has the producer;
+//! the commands wait for the commit, and their offsets count from the frame. Before the commit marker, the broker appends them again in units
+//! `[HOLD][CANCEL][COMMANDS]` without a producer: the CANCEL drops the records that they name, and each held successor gets its key.
+//! ```text
+//!  4  count             u32
+//!  8  entries: offset i64 | named schedule_id i64 (-1) | its due i64 (-1)
+//!       | successor u8 (0 none, 1 stored at once, 2 held, 3 held as an occurrence) | its due i64 (-1)
+//!       | length u16, the schedule key (empty: a cancel by id)
+//! ```
 
 mod cancel;
+mod commands;
 mod forget;
 mod hold;
 mod holds;
 
-use bytes::{Buf, BufMut};
+use bytes::{Buf, BufMut, Bytes};
 use thiserror::Error;
 
 pub(crate) use self::hold::{
@@ -59,6 +70,7 @@ pub(crate) use self::hold::{
 };
 pub use self::{
     cancel::{CancelAction, CancelEntry, CancelFrame},
+    commands::{CancelTarget, Command, CommandsFrame, Successor},
     forget::ForgetFrame,
     hold::{HoldEntry, HoldFrame},
     holds::{BLOCK_BYTES_MAX, Hold, Holds},
@@ -74,6 +86,7 @@ pub const EXPIRED: &[u8] = b"\xffexpired";
 const KIND_HOLD: u8 = 1;
 const KIND_CANCEL: u8 = 2;
 const KIND_FORGET: u8 = 3;
+const KIND_COMMANDS: u8 = 4;
 
 /// The kind and the version of a hidden frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -88,16 +101,19 @@ pub enum FrameFormat {
     Cancel2,
     /// FORGET, version 1.
     Forget1,
+    /// COMMANDS, version 1.
+    Commands1,
 }
 
 impl FrameFormat {
     /// The formats that this release reads.
-    pub const ALL: [Self; 5] = [
+    pub const ALL: [Self; 6] = [
         Self::Hold1,
         Self::Hold2,
         Self::Cancel1,
         Self::Cancel2,
         Self::Forget1,
+        Self::Commands1,
     ];
 
     const fn kind_and_version(self) -> (u8, u8) {
@@ -107,6 +123,7 @@ impl FrameFormat {
             Self::Cancel1 => (KIND_CANCEL, 1),
             Self::Cancel2 => (KIND_CANCEL, 2),
             Self::Forget1 => (KIND_FORGET, 1),
+            Self::Commands1 => (KIND_COMMANDS, 1),
         }
     }
 }
@@ -203,6 +220,24 @@ fn put_format(body: &mut Vec<u8>, format: FrameFormat) {
     body.put_u16(0);
 }
 
+/// Reads bytes behind their length of 16 bits.
+fn sized(b: &mut Bytes) -> Result<Bytes, FrameError> {
+    if b.remaining() < 2 {
+        return Err(FrameError::Cut);
+    }
+    let len = usize::from(b.get_u16());
+    if b.remaining() < len {
+        return Err(FrameError::Cut);
+    }
+    Ok(b.split_to(len))
+}
+
+fn put_sized(body: &mut Vec<u8>, bytes: &[u8]) {
+    let len = u16::try_from(bytes.len()).unwrap_or(u16::MAX);
+    body.put_u16(len);
+    body.put_slice(bytes.get(..usize::from(len)).unwrap_or(bytes));
+}
+
 /// Returns the header of a hidden frame without a produced batch. The frame takes one offset.
 fn alone(body: &[u8], entries: usize, now: TimestampMs) -> BatchHeader {
     let header = BatchHeader {
@@ -220,7 +255,6 @@ fn narrow(n: usize) -> u32 {
 
 #[cfg(test)]
 mod tests {
-    use bytes::Bytes;
     use proptest::prelude::*;
 
     use super::*;
@@ -411,11 +445,12 @@ mod tests {
     proptest! {
         #[test]
         fn any_body_reads_or_refuses_without_panic(
-            kind in 0u8..5,
+            kind in 0u8..6,
+            version in 1u8..4,
             body in proptest::collection::vec(any::<u8>(), 0..200),
             count in any::<i32>(),
         ) {
-            let body: Bytes = [&[kind, kind, 0, 0][..], &body].concat().into();
+            let body: Bytes = [&[kind, version, 0, 0][..], &body].concat().into();
             let header = BatchHeader { attributes: ATTR_HIDDEN, records_count: count, ..original(1) };
             let view = stored_at(0, header, &body);
             if let Ok(Some(frame)) = HoldFrame::parse(&view) {
@@ -425,6 +460,7 @@ mod tests {
             }
             let _ = CancelFrame::parse(&view);
             let _ = ForgetFrame::parse(&view);
+            let _ = CommandsFrame::parse(&view);
             let _ = answer(&view.header, &view.records());
             let _ = UnitHead::parse(&view.header, &view.records());
         }

@@ -25,6 +25,7 @@ use super::{
     },
     commit::{progress::Progress, syncer::Syncer, tail_copies::TailCopies},
     config::LogConfig,
+    error::AppendError,
     offsets::{Committed, Offsets},
     recovery::checkpoint_file::Captured,
     replication::role::Role,
@@ -260,6 +261,18 @@ impl Log {
         Unit { frames }
     }
 
+    /// Fails if the log would refuse a marker. Returns the first offset of the transaction that the marker would end.
+    pub fn check_marker(
+        &self,
+        producer: Producer,
+        marker: Marker,
+    ) -> Result<Option<Offset>, AppendError> {
+        let header = marker.frame_with(0, producer.id, producer.epoch, 0).header;
+        let producers = &self.writer().state.producers;
+        producers.validate(&header, Origin::Marker(marker), false)?;
+        Ok(producers.transactions.start_of(producer.id))
+    }
+
     /// Returns the error after which the log takes no appends; `None` if it is not poisoned.
     pub fn is_poisoned(&self) -> Option<String> {
         match &self.writer().status {
@@ -360,7 +373,7 @@ impl Log {
         *self.committed.read()
     }
 
-    /// Returns where readers with `read_committed` stop: at the first transaction whose end is not committed.
+    /// Returns where readers with `read_committed` stop: at the first visible frame of a transaction whose end is not committed.
     pub(super) fn stable(&self) -> Committed {
         let committed = self.committed();
         let unstable = *self.unstable.read();

@@ -32,7 +32,7 @@ pub struct Offsets {
     pub durable: Offset,
     /// Everything below is as durable on this node as the flush policy demands.
     pub synced_end: Offset,
-    /// The last stable offset: everything below is committed, and no record of an open transaction is below.
+    /// The last stable offset: everything below is committed, and no visible record of an open transaction is below.
     pub last_stable: Offset,
     /// One past the last visible batch below the last stable offset: the end for consumers with `read_committed`.
     pub visible_stable: Offset,

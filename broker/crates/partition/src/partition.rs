@@ -1,6 +1,7 @@
 //! A partition: its log, its held records and its message ids.
 
 mod append;
+mod markers;
 
 use std::{
     io,
@@ -38,7 +39,7 @@ const SHARED_FOR_MS: i64 = 2_000;
 pub struct Ended {
     /// The marker is committed when the high watermark has reached this offset, in this epoch.
     pub committed_at: OffsetAndEpoch,
-    /// Whether the marker committed held records. Then the fire loop must be told of the partition.
+    /// Whether the marker lets held records fire. Then the fire loop must be told of the partition.
     pub arms: bool,
 }
 

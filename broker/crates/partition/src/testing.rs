@@ -279,7 +279,7 @@ impl World {
             aliases: [].into(),
             arrival: kafka_compat::record_headers::Arrival::at(now.0),
             max_delay_ms: 3_660 * DAY,
-            has_cancel_level: true,
+            has_cancel_level: self.partition.held().has_cancel_level(),
             held_overdue: records::HeldOverdue::default(),
             is_upgraded: true,
             schedules: Some(records::ScheduleRules::of_only_partition(

@@ -62,7 +62,7 @@ impl Level {
     pub const PULL_JOBS: Self = Self(3);
     /// Searches in the content of held records.
     pub const SEARCHES: Self = Self(3);
-    /// Cancels reach the records of open transactions and the originals of resent ones, and overdue records lose their schedule keys.
+    /// Transactions have cancels and schedule keys, cancels reach the records of open transactions and the originals of resent ones, and overdue records lose their schedule keys.
     pub const CANCELS: Self = Self(4);
     /// Topics choose their partitioner, and whether they remember ended schedules.
     pub const SCHEDULE_SETTINGS: Self = Self(4);
@@ -136,6 +136,7 @@ const fn of_frame(format: FrameFormat) -> Level {
             Level::FIRST
         }
         FrameFormat::Hold2 => Level::SCHEDULES,
+        FrameFormat::Commands1 => Level::CANCELS,
     }
 }
 
@@ -143,7 +144,8 @@ const _: () = {
     let mut formats = FrameFormat::ALL.as_slice();
     while let [format, others @ ..] = formats {
         assert!(
-            of_frame(*format).0 == Level::FIRST.0 || matches!(format, FrameFormat::Hold2),
+            of_frame(*format).0 == Level::FIRST.0
+                || matches!(format, FrameFormat::Hold2 | FrameFormat::Commands1),
             "no writer of frames checks the level of the cluster; add that check for this format"
         );
         formats = others;

@@ -7,7 +7,10 @@ use output::{Format, escape, record::base64_unless_text};
 use serde::Serialize;
 use storage::{
     batch::BatchView,
-    frame::{CancelAction, CancelFrame, ForgetFrame, HoldFrame},
+    frame::{
+        CancelAction, CancelFrame, CancelTarget, Command, CommandsFrame, ForgetFrame, HoldFrame,
+        Successor,
+    },
     log::ScanStop,
     record::Record,
 };
@@ -184,6 +187,9 @@ fn entries(frame: &BatchView) -> anyhow::Result<Vec<EntryRow>> {
         });
         return Ok(entries.collect());
     }
+    if let Some(commands) = CommandsFrame::parse(frame)? {
+        return Ok(commands.entries.iter().map(command_row).collect());
+    }
     let header = &frame.header;
     let records = records::decode(frame)?;
     Ok(records
@@ -193,6 +199,23 @@ fn entries(frame: &BatchView) -> anyhow::Result<Vec<EntryRow>> {
             ..record_row(header.base_offset + i64::from(record.offset_delta), record)
         })
         .collect())
+}
+
+fn command_row((target, command): &(CancelTarget, Command)) -> EntryRow {
+    let verb = match command.successor {
+        Successor::None => "cancel",
+        Successor::Stored | Successor::Held { .. } => "replace",
+    };
+    let action = match target {
+        CancelTarget::Id(id) => format!("{verb} id {}", id.0),
+        CancelTarget::Key(key) => format!("{verb} key {}", String::from_utf8_lossy(key)),
+    };
+    EntryRow {
+        offset: command.offset.0,
+        due: command.held_successor().map(|(_, due)| due.0),
+        action: Some(action),
+        ..EntryRow::default()
+    }
 }
 
 fn record_row(offset: i64, record: &Record) -> EntryRow {

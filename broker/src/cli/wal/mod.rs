@@ -17,7 +17,7 @@ use output::Format;
 use storage::{
     batch::BatchView,
     disk::{Disk, DiskFile, OpenMode, RealDisk},
-    frame::ForgetFrame,
+    frame::{CommandsFrame, ForgetFrame},
     log::{SEGMENT_HEADER_LEN, Scanner, SegmentHeader, is_zero_padding},
     units::Offset,
 };
@@ -143,9 +143,11 @@ fn open(path: &Path) -> Result<SegmentFile, String> {
 fn kind(frame: &BatchView, opens_unit: bool) -> &'static str {
     let header = &frame.header;
     let forgets = || ForgetFrame::parse(frame).is_ok_and(|forget| forget.is_some());
+    let has_commands = || CommandsFrame::parse(frame).is_ok_and(|commands| commands.is_some());
     match (header.is_hidden(), header.is_fire()) {
         (true, _) if opens_unit => "HOLD",
         (true, _) if forgets() => "FORGET",
+        (true, _) if has_commands() => "COMMANDS",
         (true, _) => "CANCEL",
         (false, true) => "FIRE",
         (false, false) if header.is_control() => "CONTROL",

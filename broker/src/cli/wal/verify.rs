@@ -9,7 +9,7 @@ use output::Format;
 use serde::Serialize;
 use storage::{
     disk::{Disk, RealDisk},
-    frame::{CancelFrame, ForgetFrame, HoldFrame},
+    frame::{CancelFrame, CommandsFrame, ForgetFrame, HoldFrame},
     log::{ScanItem, ScanStop, SegmentsLeft, missing_front, segments_left},
     units::Offset,
 };
@@ -163,6 +163,7 @@ fn check_unit(verdict: &mut Verdict, unit: &ScanItem) -> Result<(), String> {
             .is_none()
         {
             ForgetFrame::parse(frame).map_err(|e| e.to_string())?;
+            CommandsFrame::parse(frame).map_err(|e| e.to_string())?;
         }
     }
     Ok(())

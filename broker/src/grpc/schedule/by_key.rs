@@ -9,7 +9,10 @@ use futures::future::join_all;
 use kafka_compat::record_headers::{ChronosHeaders, ID_LEN_MAX};
 use partition::{
     KeyChange, Partition,
-    held::{HeldError, read::Loader},
+    held::{
+        HeldError,
+        read::{HeldRecord, Loader},
+    },
 };
 use proto::admin::v1 as pb;
 use tokio_util::sync::CancellationToken;
@@ -18,7 +21,7 @@ use tonic::Status;
 use super::{
     blocking,
     filter::Filter,
-    placement,
+    markers, placement,
     recurrence::{headers, times_limit, to_message},
 };
 use crate::grpc::{
@@ -85,6 +88,9 @@ pub(super) async fn get(
     let key = stored_key(broker, &request.topic, &request.schedule_key)?;
     let details = Some((broker.now(), times_limit(request.limit)?));
     let partitions = lookup::partitions(broker, &request.topic, &request.partitions)?;
+    let mut undecided = partitions.clone();
+    undecided.retain(|partition| partition.held().lock().is_key_undecided(&key));
+    markers::wait(broker, &undecided).await?;
     blocking(move || {
         let mut found = Vec::new();
         for partition in partitions {
@@ -107,27 +113,19 @@ pub(super) async fn change(
 ) -> Result<Vec<pb::Schedule>, Status> {
     let key = stored_key(broker, &topic, &key)?;
     let mut partitions = lookup::partitions(broker, &topic, &partitions)?;
-    let (fire, now, searched) = (broker.fire.clone(), broker.now(), partitions.clone());
-    let found = blocking(move || {
-        let (mut found, mut has_one_time) = (Vec::new(), false);
-        for partition in searched {
-            match partition.change_by_key(&key, change, b"", now) {
-                Ok(None) => {}
-                Ok(Some(held)) => {
-                    fire.watch(&partition);
-                    found.push(to_message(&partition, &held, None));
-                }
-                // Another partition may have a schedule with the same key.
-                Err(HeldError::NotRecurring) => has_one_time = true,
-                Err(error) => return Err(error),
-            }
+    let mut found = Vec::new();
+    let mut has_one_time = false;
+    for partition in &partitions {
+        match change_in(broker, partition, &key, change, &Bytes::new()).await? {
+            Ok(held) => found.extend(held.map(|held| to_message(partition, &held, None))),
+            // Another partition may have a schedule with the same key.
+            Err(HeldError::NotRecurring) => has_one_time = true,
+            Err(error) => return Err(held_status(&error)),
         }
-        if has_one_time && found.is_empty() {
-            return Err(HeldError::NotRecurring);
-        }
-        Ok(found)
-    });
-    let found = found.await?;
+    }
+    if has_one_time && found.is_empty() {
+        return Err(held_status(&HeldError::NotRecurring));
+    }
     if change == KeyChange::Trigger {
         // A client repeats a call that fails. Other partitions must not cause a second copy.
         let held = || {
@@ -141,6 +139,28 @@ pub(super) async fn change(
     Ok(found)
 }
 
+/// Changes the held record of a key in one partition, after the transactions that have commands for it. Returns the record as it was before.
+async fn change_in(
+    broker: &Broker,
+    partition: &Arc<Partition>,
+    key: &Bytes,
+    change: KeyChange,
+    label: &Bytes,
+) -> Result<Result<Option<HeldRecord>, HeldError>, Status> {
+    let key = key.clone();
+    let label = label.clone();
+    let clock = Arc::clone(&broker.clock);
+    let fire = broker.fire.clone();
+    markers::when_decided(partition, move |partition| {
+        let held = partition.change_by_key(&key, change, &label, clock.earliest())?;
+        if held.is_some() {
+            fire.watch(partition);
+        }
+        Ok(held)
+    })
+    .await
+}
+
 /// Cancels the recurring schedules that match a filter. They are cancelled by their keys, since their ids change with each delivery.
 pub(super) async fn cancel_matching(
     broker: &Broker,
@@ -152,26 +172,32 @@ pub(super) async fn cancel_matching(
     // The work ends with the call, for example after Ctrl-C.
     let ended = CancellationToken::new();
     let _call = ended.clone().drop_guard();
-    let counts = blocking(move || {
+    let request_id = label.clone();
+    let scan = blocking(move || {
         let mut counts = pb::BatchCancelScheduledMessagesResponse::default();
+        let mut undecided = Vec::new();
         for partition in of.partitions.iter().take_while(|_| !ended.is_cancelled()) {
             partition.held().for_each_schedule(&mut |held| {
-                if let Some(key) = held.schedule_key().filter(|_| of.fits(&held)) {
-                    counts.matched += 1;
-                    if !dry_run
-                        && partition
-                            .change_by_key(key, KeyChange::Cancel, &label, now)?
-                            .is_some()
-                    {
-                        counts.cancelled += 1;
+                let key = held.schedule_key().filter(|_| of.fits(&held));
+                counts.matched += i64::from(key.is_some());
+                if let Some(key) = key.filter(|_| !dry_run) {
+                    match partition.change_by_key(key, KeyChange::Cancel, &request_id, now) {
+                        Err(HeldError::KeyUndecided) => {
+                            undecided.push((Arc::clone(partition), Bytes::copy_from_slice(key)));
+                        }
+                        cancelled => counts.cancelled += i64::from(cancelled?.is_some()),
                     }
                 }
                 Ok(!ended.is_cancelled())
             })?;
         }
-        Ok(counts)
+        Ok((counts, undecided))
     });
-    let counts = counts.await?;
+    let (mut counts, undecided) = scan.await?;
+    for (partition, key) in undecided {
+        let cancelled = change_in(broker, &partition, &key, KeyChange::Cancel, &label).await?;
+        counts.cancelled += i64::from(cancelled.map_err(|error| held_status(&error))?.is_some());
+    }
     confirm(&filter.partitions).await?;
     Ok(counts)
 }

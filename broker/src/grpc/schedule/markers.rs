@@ -1,4 +1,4 @@
-//! Waits for the markers of committed transactions, so that a list, a count or a bulk cancel has their held records.
+//! Waits for the markers of committed transactions, so that a list, a count or a bulk cancel has their held records and commands.
 //!
 //! EndTxn can respond before the markers are written. Only the coordinator knows whether a transaction without a marker is still open.
 
@@ -13,10 +13,11 @@ use coordinators::transaction::TransactionCall;
 use data_plane::Broker;
 use futures::future::try_join_all;
 use metadata::TRANSACTION_STATE;
-use partition::Partition;
-use tokio::time::timeout;
+use partition::{Partition, held::HeldError};
+use tokio::time::{Instant, timeout, timeout_at};
 use tonic::Status;
 
+use super::blocking;
 use crate::grpc::errors::unavailable;
 
 const MARKERS_TIMEOUT: Duration = Duration::from_secs(8);
@@ -54,9 +55,28 @@ pub(super) async fn wait(broker: &Broker, partitions: &[Arc<Partition>]) -> Resu
     waited.map_err(|_late| {
         unavailable(
             "TRANSACTION_UNDECIDED",
-            format!("the result could lack the held records of a transaction ({why}); try again, or see chronosctl cluster health"),
+            format!("the result could lack the effects of a transaction ({why}); try again, or see chronosctl cluster health"),
         )
     })
+}
+
+/// Repeats a change of a schedule key until no open transaction has a command for the key. Fails if one still has after a while.
+pub(super) async fn when_decided<T: Send + 'static>(
+    partition: &Arc<Partition>,
+    change: impl Fn(&Arc<Partition>) -> Result<T, HeldError> + Clone + Send + 'static,
+) -> Result<Result<T, HeldError>, Status> {
+    let deadline = Instant::now() + MARKERS_TIMEOUT;
+    loop {
+        let ended = partition.transaction_ended();
+        let change = change.clone();
+        let changed = Arc::clone(partition);
+        let result = blocking(move || Ok(change(&changed))).await?;
+        if !matches!(result, Err(HeldError::KeyUndecided))
+            || timeout_at(deadline, ended).await.is_err()
+        {
+            return Ok(result);
+        }
+    }
 }
 
 /// Asks all coordinators for the producers whose commits may lack markers.

@@ -220,6 +220,9 @@ impl ScheduleService for Service {
         let name = request.into_inner().name;
         let (topic, index, id) = parse_scheduled_message(&name)?;
         let partition = lookup::partition(&self.broker, topic, index)?;
+        if partition.held().lock().is_named(id) {
+            markers::wait(&self.broker, std::slice::from_ref(&partition)).await?;
+        }
         let of = Arc::clone(&partition);
         match blocking(move || of.held().get(id)).await? {
             Held::Pending(held) => Ok(Response::new(pb::GetScheduledMessageResponse {
@@ -314,10 +317,10 @@ impl ScheduleService for Service {
         let filter = Filter::new(&self.broker, request.filter.as_ref())?;
         let filter = Arc::new(filter.without_set_aside());
         let label = partition::request_ids::label(checked_request_id(&request.request_id)?);
+        markers::wait(&self.broker, &filter.partitions).await?;
         let counts = if filter.is_recurring {
             by_key::cancel_matching(&self.broker, filter, label, request.dry_run).await
         } else {
-            markers::wait(&self.broker, &filter.partitions).await?;
             self.cancel_matching(filter, label, request.dry_run).await
         };
         counts.map(Response::new)

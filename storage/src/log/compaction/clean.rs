@@ -12,7 +12,7 @@ use super::{
 };
 use crate::{
     batch::{ATTR_DELETE_HORIZON, ATTR_TRANSACTIONAL, BatchHeader, BatchView, build_batch},
-    frame::{HoldFrame, Holds, UnitHead},
+    frame::{Command, CommandsFrame, HoldFrame, Holds, UnitHead},
     log::{ReadError, ScanItem, state::producers::Producers},
     record::RecordRef,
     units::{Offset, ScheduleId},
@@ -183,6 +183,10 @@ impl Cleaner<'_> {
         let mut left = Vec::new();
         for frame in unit.frames.iter().skip(1) {
             let header = &frame.header;
+            if self.has_useless_commands(frame)? {
+                changed = true;
+                continue;
+            }
             if header.is_hidden() || header.is_fire() && self.delivers_from_kept_hold(frame)? {
                 left.push(frame.clone());
                 continue;
@@ -214,6 +218,16 @@ impl Cleaner<'_> {
         let mut frames = vec![head];
         frames.extend(left);
         out.put(&frames)
+    }
+
+    /// Returns whether a frame is a COMMANDS frame that gives no held record its key. Its transaction has ended, as all in a pass have.
+    fn has_useless_commands(&self, frame: &BatchView) -> Result<bool, ReadError> {
+        let Some(commands) = CommandsFrame::parse(frame).map_err(io::Error::other)? else {
+            return Ok(false);
+        };
+        let commands = commands.entries.iter().map(|(_, command)| command);
+        let held: Vec<_> = commands.filter_map(Command::held_successor).collect();
+        Ok(frame.header.is_transactional() || !self.hooks.is_any_held(&held)?)
     }
 
     /// Whether a batch is the last one of its producer. Its sequences must stay, since the producer's next batch has to follow them.

@@ -158,9 +158,10 @@ impl Log {
 
     /// Returns the segments, beginning with the oldest, that are closed, committed and old enough to be compacted.
     fn closed(&self, rules: &CompactionRules, now_ms: i64) -> Vec<Closed> {
-        // Records of an open transaction can still be aborted. The published last stable offset is higher if the log start is inside the
-        // transaction, but the transaction's held records are kept below the log start.
-        let committed = self.stable().high_watermark;
+        // Records of an open transaction can still be aborted. The last stable offset passes its hidden frames, and those below the log start.
+        let committed = self.committed().high_watermark;
+        let undecided = self.writer().state.producers.transactions.first_undecided();
+        let committed = undecided.map_or(committed, |first| first.min(committed));
         let segments = Arc::clone(&self.segments.read());
         let mut closed = Vec::new();
         for pair in segments.windows(2) {

@@ -50,12 +50,15 @@ impl LogState {
         now_ms: i64,
     ) {
         let (position, visible_before) = (index.size, self.visible_end);
-        let (mut first, mut is_hidden) = (None, true);
+        let mut first = None;
+        let mut is_hidden = true;
+        let mut holds = false;
         for (header, oldest) in headers {
             let arms = self.producers.arms(header);
             index.push(header, index_interval_bytes, first.is_none(), arms, oldest);
             first.get_or_insert(header);
             is_hidden &= header.is_hidden();
+            holds |= header.is_hidden() && header.is_transactional() && header.records_count > 0;
         }
         let Some(first) = first else {
             return;
@@ -74,7 +77,7 @@ impl LogState {
                 visible_before,
                 segment: index.first_offset,
                 position,
-                holds: first.is_hidden() && first.records_count > 0,
+                holds,
                 is_hidden,
             };
             let answer = frame::answer(first, first_body);

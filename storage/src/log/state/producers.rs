@@ -261,7 +261,7 @@ impl Producers {
             && self.transactions.start_of(producer_id).is_some()
     }
 
-    /// Whether a batch is a marker that ends a transaction with held records.
+    /// Whether a batch is a marker that ends a transaction with held records or commands.
     pub(super) fn arms(&self, header: &BatchHeader) -> bool {
         header.is_control() && self.transactions.has_holds(header.producer_id)
     }
@@ -472,7 +472,7 @@ mod tests {
     #[test]
     fn stored_names_do_not_change() {
         assert_stored_form::<Producers>(
-            &json!({"by_id": {"4": {"epoch": 1, "batches": [{"first_sequence": 0, "last_sequence": 2, "base_offset": 10, "last_offset": 12, "timestamp": 5, "answer": 11}], "last_ms": 6, "last_timestamp": 5, "coordinator_epoch": 3}}, "transactions": {"open": {"10": {"producer_id": 4, "began": {"offset": 10, "visible_before": 9, "segment": 0, "position": 700, "holds": true, "is_hidden": true}}}, "by_producer": {"4": 10}}}),
+            &json!({"by_id": {"4": {"epoch": 1, "batches": [{"first_sequence": 0, "last_sequence": 2, "base_offset": 10, "last_offset": 12, "timestamp": 5, "answer": 11}], "last_ms": 6, "last_timestamp": 5, "coordinator_epoch": 3}}, "transactions": {"open": {"10": {"producer_id": 4, "began": {"offset": 10, "visible_before": 9, "segment": 0, "position": 700, "holds": true, "is_hidden": true}, "first_visible": {"offset": 12, "visible_before": 9, "segment": 0, "position": 900, "holds": false}}}, "by_producer": {"4": 10}}}),
         );
     }
 }

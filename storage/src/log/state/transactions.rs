@@ -1,4 +1,4 @@
-//! The transactions of a log: which are open, and where the first one begins whose end is not committed.
+//! The transactions of a log: which are open, and where their first records lie that consumers could read.
 //!
 //! Source: Apache Kafka, `ProducerStateManager` (`ongoingTxns`, `unreplicatedTxns`, `firstUnstableOffset`).
 
@@ -22,7 +22,7 @@ pub(crate) struct TransactionStart {
     /// First offset of its segment, and its position there.
     pub(crate) segment: Offset,
     pub(crate) position: u64,
-    /// The transaction has held records.
+    /// The transaction has held records or commands.
     pub(super) holds: bool,
     /// The transaction has only hidden frames. Releases below level 3 do not store it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -33,6 +33,16 @@ pub(crate) struct TransactionStart {
 struct OpenTransaction {
     producer_id: i64,
     began: TransactionStart,
+    /// The first unit with a visible frame, if only hidden ones came before it. Releases below level 4 do not store it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    first_visible: Option<TransactionStart>,
+}
+
+impl OpenTransaction {
+    /// Returns where consumers with `read_committed` stop; `None` while the transaction has nothing that they could read.
+    fn unstable_from(&self) -> Option<TransactionStart> {
+        (!self.began.is_hidden).then(|| self.first_visible.unwrap_or(self.began))
+    }
 }
 
 /// A transaction that ended.
@@ -127,7 +137,7 @@ pub(crate) struct Transactions {
     by_producer: HashMap<i64, i64>,
     /// Ended transactions whose marker is not committed yet. When a log is opened, all markers are committed.
     #[serde(skip)]
-    ending: Vec<(Offset, TransactionStart)>,
+    ending: Vec<(Offset, OpenTransaction)>,
     /// Producers whose transaction is being verified, by id.
     #[serde(skip)]
     guards: HashMap<i64, PendingVerification>,
@@ -137,7 +147,7 @@ pub(crate) struct Transactions {
 
 impl Transactions {
     /// Returns the first offset of a producer's open transaction.
-    pub(super) fn start_of(&self, producer_id: i64) -> Option<Offset> {
+    pub(crate) fn start_of(&self, producer_id: i64) -> Option<Offset> {
         self.by_producer.get(&producer_id).copied().map(Offset)
     }
 
@@ -216,13 +226,20 @@ impl Transactions {
         if let Some(start) = self.by_producer.get(&producer_id) {
             if let Some(open) = self.open.get_mut(start) {
                 open.began.holds |= began.holds;
-                open.began.is_hidden &= began.is_hidden;
+                if open.began.is_hidden && !began.is_hidden {
+                    open.began.is_hidden = false;
+                    open.first_visible = Some(began);
+                }
             }
             return;
         }
         self.by_producer.insert(producer_id, began.offset.0);
-        self.open
-            .insert(began.offset.0, OpenTransaction { producer_id, began });
+        let open = OpenTransaction {
+            producer_id,
+            began,
+            first_visible: None,
+        };
+        self.open.insert(began.offset.0, open);
     }
 
     /// Notes a marker of this producer epoch. Returns the transaction that it ends.
@@ -240,7 +257,7 @@ impl Transactions {
         }
         let start = self.by_producer.remove(&producer_id)?;
         let open = self.open.remove(&start)?;
-        self.ending.push((marker, open.began));
+        self.ending.push((marker, open));
         let next = self.open.first_key_value().map(|(start, _)| Offset(*start));
         Some(EndedTransaction {
             producer_id,
@@ -258,16 +275,29 @@ impl Transactions {
         }
     }
 
-    /// Returns the start of the first transaction that is open or whose marker is not committed. It is the last stable offset.
+    /// Returns the first unit with a visible frame of a transaction that is open or whose marker is not committed. It is the last stable offset.
     pub(crate) fn first_unstable(&self) -> Option<TransactionStart> {
-        let open = self.open.first_key_value().map(|(_, open)| open.began);
-        let ending = self.ending.iter().map(|(_, began)| *began);
-        open.into_iter()
-            .chain(ending)
-            .min_by_key(|began| began.offset)
+        let ending = self.ending.iter().filter_map(|(_, it)| it.unstable_from());
+        let mut first = ending.min_by_key(|from| from.offset);
+        for open in self.open.values() {
+            // This runs for each append. No transaction has a visible frame before its start.
+            if first.is_some_and(|first| first.offset < open.began.offset) {
+                break;
+            }
+            let both = first.into_iter().chain(open.unstable_from());
+            first = both.min_by_key(|from| from.offset);
+        }
+        first
     }
 
-    /// Whether an open transaction of this producer has held records.
+    /// Returns the start of the first transaction that is open or whose marker is not committed, even if it has only hidden frames.
+    pub(crate) fn first_undecided(&self) -> Option<Offset> {
+        let open = self.open.values().next();
+        let ending = self.ending.iter().map(|(_, ending)| ending);
+        ending.chain(open).map(|it| it.began.offset).min()
+    }
+
+    /// Whether an open transaction of this producer has held records or commands.
     pub(super) fn has_holds(&self, producer_id: i64) -> bool {
         self.open_of(producer_id).is_some_and(|began| began.holds)
     }

@@ -92,14 +92,27 @@ fn consumers_get_the_marker_when_a_record_follows() {
 }
 
 #[test]
-fn the_marker_releases_records_behind_the_transaction() {
-    let log = try_open(&empty_disk(), at_once()).unwrap().0;
+fn a_transaction_holds_consumers_back_from_its_first_visible_record_on() {
+    let disk = empty_disk();
+    let log = try_open(&disk, at_once()).unwrap().0;
     write(&log, 0, &[0, 1]);
     append(&log, plain(7, &["a"]));
-    assert_eq!(read_committed(&log), []);
-    end(&log, Commit);
     assert_ends_at(&log, 3);
-    assert_eq!(read_committed(&log), [(2, "a".into())]);
+    write(&log, 2, &[0]);
+    append(&log, plain(7, &["b"]));
+    log.checkpoint(NOW_MS).unwrap();
+    let killed = disk.kill();
+    for (disk, kind, expected) in [
+        (without_checkpoint(&killed), Commit, &[2, 4, 5][..]),
+        (killed, Abort, &[2, 5]),
+    ] {
+        let log = try_open(&disk, at_once()).unwrap().0;
+        assert_eq!(log.offsets().visible_stable, Offset(3));
+        assert_eq!(read_committed(&log), [(2, "a".into())]);
+        end(&log, kind);
+        let read: Vec<_> = read_committed(&log).iter().map(|(at, _)| *at).collect();
+        assert_eq!(read, expected);
+    }
 }
 
 #[test]

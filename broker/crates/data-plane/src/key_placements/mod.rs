@@ -9,12 +9,12 @@ pub mod missed_cancels;
 use std::{collections::HashMap, time::Duration};
 
 use common::partitioner::Partitioner;
-use kafka_compat::records::{BatchReport, CancelTarget};
+use kafka_compat::records::BatchReport;
 use metadata::{Image, Metadata, Topic};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use settings::topic_config::PARTITIONER;
-use storage::units::TopicId;
+use storage::{frame::CancelTarget, units::TopicId};
 use tokio::time::Instant;
 
 use self::evidence::Evidence;

@@ -14,7 +14,7 @@ use kafka_compat::{
 };
 use storage::{
     batch::BatchView,
-    frame::{CancelFrame, HoldFrame},
+    frame::{CancelFrame, CancelTarget, CommandsFrame, HoldFrame, Successor},
     log::{Log, ReadError},
     record::{Record, RecordIter},
     units::Offset,
@@ -34,6 +34,8 @@ struct UnitFacts {
     offset: Offset,
     /// Whether it may have dropped records.
     may_cancel: bool,
+    /// Whether it is of a transaction, whose keys count only when its commit settles them.
+    is_transactional: bool,
 }
 
 /// The uses of schedule keys from an offset on.
@@ -115,6 +117,7 @@ impl KeyHistory {
                     offset: Offset(first.base_offset),
                     may_cancel: (unit.frames.iter())
                         .any(|frame| CancelFrame::may_be(&frame.header)),
+                    is_transactional: first.is_transactional(),
                 };
                 result = (unit.frames.iter()).try_for_each(|frame| self.read(frame, facts));
             }
@@ -142,6 +145,12 @@ impl KeyHistory {
             for record in hold.replaced_records() {
                 let record = record.map_err(damaged)?;
                 self.note(key_of(&record), unit, record.last_header(CANCEL).is_none());
+            }
+        } else if let Some(commands) = CommandsFrame::parse(frame).map_err(damaged)? {
+            for (target, command) in &commands.entries {
+                if let CancelTarget::Key(key) = target {
+                    self.note(Some(key), unit, command.successor != Successor::None);
+                }
             }
         } else if !(header.is_hidden() || header.is_fire() || header.is_control()) {
             let unreadable = || {
@@ -173,7 +182,9 @@ impl KeyHistory {
         };
         self.is_full |= self.last.len() + self.replacing.len() >= ENTRIES_MAX;
         if !self.is_full || self.watched.contains(&key) {
-            self.last.insert(key, unit.offset);
+            if !unit.is_transactional {
+                self.last.insert(key, unit.offset);
+            }
             if is_record && unit.may_cancel {
                 self.replacing.insert((key, unit.offset));
             }

@@ -245,10 +245,7 @@ impl CopyTarget<'_> {
                 && (cancel.is_some_and(|(key, at)| history.has_changed(key, at))
                     || self.held_elsewhere.contains(key)
                     || !keys.insert(key)
-                    || partition
-                        .held
-                        .holds_key(&mut state, key)
-                        .map_err(HeldError::Append)?)
+                    || partition.held.holds_key(&mut state, key)?)
             {
                 &mut counts.key_changed
             } else if cancel.is_some_and(|(_, at)| !history.is_known_from(at)) {

@@ -26,7 +26,7 @@ use tokio::sync::{Notify, futures::Notified};
 use self::flush::{Flushed, flush};
 use crate::{
     OffsetAndEpoch, Partition,
-    held::HeldError,
+    held::{HeldError, batch_changes::COMMANDS_MAX},
     leadership::AppendedUnit,
     message_ids::{Crowded, IdLookup, Leaving, MessageIdIndex, RecentIds, Seen, Stored, Taken},
     offset_and_epoch::has_replicas,
@@ -103,9 +103,14 @@ pub enum NotAppended {
     /// The result of the lookup is outdated. The caller must look up the message ids again.
     #[error("what the log has changed meanwhile")]
     Changed,
-    /// An open transaction has one of the message ids, so nobody knows yet whether the batch has a duplicate.
-    #[error("an open transaction has one of the message ids")]
+    /// An open transaction has one of the message ids, or a command for one of the schedule keys.
+    #[error("an open transaction has one of the message ids or schedule keys")]
     Undecided,
+    /// The transaction of the batch would have too many commands.
+    #[error(
+        "a transaction may have {COMMANDS_MAX} different schedule keys and cancelled ids in a partition; commit more often"
+    )]
+    TooManyCommands,
     /// No more message ids can be kept in memory.
     #[error("too many message ids are in memory")]
     Crowded(Crowded),

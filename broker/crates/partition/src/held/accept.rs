@@ -1,5 +1,5 @@
 //! Turns a checked batch into a unit. A batch that holds and cancels nothing is appended as received. Another batch is split into a HOLD
-//! frame, a CANCEL frame and a DATA frame with the other records.
+//! frame, a CANCEL frame, in a transaction a COMMANDS frame, and a DATA frame with the other records.
 
 use std::collections::HashMap;
 
@@ -12,7 +12,7 @@ use kafka_compat::{
 use scheduler::{HoldPlace, TimerEntry, TimerKey};
 use storage::{
     batch::BatchHeader,
-    frame::{CancelEntry, CancelFrame, Hold, Holds},
+    frame::{CancelEntry, CancelFrame, CommandsFrame, Hold, Holds},
     log::{Frame, Unit},
     record::{RecordError, RecordRef},
     units::{DueTime, Offset, ScheduleId, TimestampMs},
@@ -61,6 +61,8 @@ pub struct Accepted {
     pub cancels: Vec<ScheduleId>,
     /// Schedule keys of the batch's records. Older held records with these keys are replaced.
     pub keys: Vec<Bytes>,
+    /// The schedule keys of the records that are stored at once.
+    pub(super) stored_keys: Vec<Bytes>,
     /// The held records that are recurring schedules.
     pub upserts: Vec<Upsert>,
     /// The offset for the producer's response if the batch has only duplicates, and their originals lie one after another. It is that of
@@ -87,7 +89,8 @@ enum Whole {
 }
 
 impl Accepted {
-    fn holds(&self) -> impl Iterator<Item = (&Hold, u32)> {
+    /// Returns the records to hold, each with its size.
+    pub(super) fn holds(&self) -> impl Iterator<Item = (&Hold, u32)> {
         let holds = match &self.whole {
             Whole::Batch(_) => None,
             Whole::Split { holds, .. } => Some(holds.iter()),
@@ -156,10 +159,17 @@ impl Accepted {
         }
     }
 
+    /// Returns the producer of the batch's transaction; `None` if it is in none.
+    pub(crate) fn transaction(&self) -> Option<i64> {
+        let original = self.original();
+        original.is_transactional().then_some(original.producer_id)
+    }
+
     /// Returns the unit to append, and the records that it holds. `cancelled` are the entries of its CANCEL frame.
     pub(crate) fn into_unit(
         self,
         cancelled: Vec<CancelEntry>,
+        commands: &CommandsFrame,
         now: TimestampMs,
     ) -> (Unit, NewHolds) {
         let (frames, new) = match self.whole {
@@ -174,6 +184,11 @@ impl Accepted {
                     request_id: Bytes::new(),
                     entries: cancelled,
                 };
+                let commands = (!commands.entries.is_empty()).then(|| {
+                    let (header, body) = commands.undecided(&original, now);
+                    Frame { header, body }
+                });
+                let rest = commands.into_iter().chain(rest);
                 let frames = opened_by_hold(&original, &holds, (cancel, rest), self.answer, now);
                 (frames, NewHolds::of(&holds))
             }
@@ -197,6 +212,7 @@ impl NewHolds {
                 id: ScheduleId(hold.offset_delta.into()),
                 due: hold.due,
                 repeats: hold.repeats,
+                frame: Offset(0),
             })
         });
         Self {
@@ -213,6 +229,7 @@ impl NewHolds {
         }
         for key in &mut self.keys {
             key.id.0 += base.0;
+            key.frame = base;
         }
         self
     }
@@ -225,6 +242,7 @@ pub fn accept(checked: Checked) -> Accepted {
             whole: Whole::Batch(Frame::from_batch(&checked.batch)),
             cancels: Vec::new(),
             keys: Vec::new(),
+            stored_keys: Vec::new(),
             upserts: Vec::new(),
             answer: None,
             duplicates: 0,
@@ -238,6 +256,7 @@ pub fn accept(checked: Checked) -> Accepted {
         holds,
         cancels,
         keys,
+        stored_keys,
         upserts,
         rest,
         report,
@@ -251,6 +270,7 @@ pub fn accept(checked: Checked) -> Accepted {
         },
         cancels,
         keys,
+        stored_keys,
         upserts,
         answer: None,
         duplicates: 0,
@@ -264,7 +284,7 @@ pub fn accept(checked: Checked) -> Accepted {
 pub(super) fn opened_by_hold(
     original: &BatchHeader,
     holds: &Holds,
-    (cancel, rest): (CancelFrame, Option<Frame>),
+    (cancel, rest): (CancelFrame, impl Iterator<Item = Frame>),
     answer: Option<Offset>,
     now: TimestampMs,
 ) -> Vec<Frame> {

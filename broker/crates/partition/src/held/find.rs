@@ -3,11 +3,12 @@
 use std::{cmp::Ordering, collections::HashSet};
 
 use bytes::Bytes;
-use kafka_compat::records::{BatchReport, CancelTarget};
+use kafka_compat::records::BatchReport;
 use parking_lot::MutexGuard;
 use scheduler::{BOOKKEEPING, RunPlaces, Snapshot, StoreError, TimerEntry, TimerKey};
 use storage::{
     blocking,
+    frame::CancelTarget,
     log::AppendError,
     units::{DueTime, Offset, ScheduleId},
 };
@@ -29,13 +30,17 @@ pub struct SettledRecords {
     /// Records with the schedule keys of the batch.
     pub replaced: Vec<TimerEntry>,
     /// The schedule keys of these records.
-    replaced_keys: Vec<Bytes>,
+    pub(super) replaced_keys: Vec<Bytes>,
     redirected: Redirected,
 }
 
 impl SettledRecords {
-    /// Notes which cancels of a batch have found nothing.
-    pub(crate) fn complete(&self, report: &mut BatchReport) {
+    /// Notes which cancels of a batch have found nothing, neither here nor by `is_undecided`.
+    pub(super) fn complete(
+        &self,
+        report: &mut BatchReport,
+        is_undecided: impl Fn(&CancelTarget) -> bool,
+    ) {
         if report.cancels.is_empty() {
             return;
         }
@@ -43,7 +48,7 @@ impl SettledRecords {
         let keys: HashSet<_> = self.replaced_keys.iter().collect();
         report.keep_unfound_cancels(|target| match target {
             CancelTarget::Id(id) => ids.contains(&self.redirected.original(*id)),
-            CancelTarget::Key(key) => keys.contains(key),
+            CancelTarget::Key(key) => keys.contains(key) || is_undecided(target),
         });
     }
 }
@@ -153,7 +158,7 @@ impl HeldRecords {
             }
             let timers = state.timers.snapshot();
             // Records can be acked while they count as uncommitted: the fire loop promotes them later, and a new leader knows an older high watermark.
-            let outside = state.uncommitted.iter().chain(state.unreadable.values());
+            let outside = state.uncommitted.iter().chain(state.stalled.values());
             let timers = timers.with(outside.copied().filter(|entry| !entry.key.is_bookkeeping()));
             (timers, self.offsets().log_end)
         };
@@ -239,8 +244,8 @@ impl HeldRecords {
     pub(super) fn known_due_times(&self, ids: &[ScheduleId]) -> Vec<Option<DueTime>> {
         let state = self.lock();
         let due = |id: &ScheduleId| {
-            let unreadable = state.unreadable.get(id);
-            let found = unreadable.or_else(|| state.find_before_timers(*id));
+            let stalled = state.stalled.get(id);
+            let found = stalled.or_else(|| state.find_before_timers(*id));
             let due = found.map(|entry| entry.key.due);
             due.or_else(|| state.timers.moved_to(*id))
         };

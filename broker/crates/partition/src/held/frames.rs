@@ -12,7 +12,7 @@ use scheduler::{HoldPlace, RunPlaces, TimerEntry, TimerKey};
 use storage::{
     batch::BatchView,
     control::Marker,
-    frame::{CancelAction, CancelEntry, CancelFrame, HoldFrame},
+    frame::{CancelAction, CancelEntry, CancelFrame, CommandsFrame, HoldFrame},
     log::Log,
     record::{Record, RecordIter},
     units::{DueTime, Offset, ScheduleId, TimestampMs},
@@ -59,17 +59,6 @@ impl HeldState {
                 self.hold(end, timers(&hold).collect());
             }
             if let Some(keys) = keys.filter(|_| hold.has_keys) {
-                // Copies keep their old ids, which would not show that the index is ahead of a log that loses this frame.
-                if hold.is_carry
-                    && !keys
-                        .index
-                        .is_ahead(keys.partition, at)
-                        .map_err(RecoveryError::Keys)?
-                {
-                    keys.index
-                        .end_at(keys.partition, end)
-                        .map_err(RecoveryError::Keys)?;
-                }
                 keys.index
                     .put(keys.partition, &NewKey::all_in(&hold)?)
                     .map_err(RecoveryError::Keys)?;
@@ -89,6 +78,17 @@ impl HeldState {
                 if self.may_settle(at, entry.id) {
                     self.apply_cancel(entry, log, &places)?;
                 }
+            }
+        } else if let Some(commands) = CommandsFrame::parse(frame).map_err(damaged)? {
+            if header.is_transactional() {
+                self.add_commands(header.producer_id, at, commands);
+                return Ok(());
+            }
+            self.settle_commands(&commands);
+            if let Some(keys) = keys {
+                keys.index
+                    .put(keys.partition, &NewKey::all_settled(&commands, at))
+                    .map_err(RecoveryError::Keys)?;
             }
         } else if let Some(marker) = Marker::read(frame) {
             let ended = TimestampMs(header.max_timestamp);

@@ -31,7 +31,8 @@ impl HeldRecords {
         self.lock().uncommitted.next_end()
     }
 
-    /// Takes due records out of the timers, in firing order. The fire loop has them in hand until it calls [`Self::empty_hand`].
+    /// Takes due records out of the timers, in firing order. The fire loop has them in hand until it calls [`Self::empty_hand`]. Those
+    /// that the command of a transaction names wait for its end instead.
     pub fn pop_due(&self, now: TimestampMs, max: usize) -> Result<Vec<TimerEntry>, RecoveryError> {
         let mut state = self.lock();
         if state.closed || state.hand_waiters > 0 {
@@ -41,7 +42,13 @@ impl HeldRecords {
         if let Some(early) = state.due_before_commit(now) {
             state.promote(early)?;
         }
-        let due = self.or_rebuilt(&mut state, now, |timers| timers.pop_due(now, max))?;
+        let mut due = self.or_rebuilt(&mut state, now, |timers| timers.pop_due(now, max))?;
+        state.add_changed(&due);
+        if !state.commands.is_empty() {
+            let named = due.extract_if(.., |entry| state.is_named(entry.key.id));
+            let named: Vec<_> = named.map(|entry| (entry.key.id, entry)).collect();
+            state.stalled.extend(named);
+        }
         if let Some(last) = due.last() {
             let was_set_back = state.fired_to.0 > now.0 + FIRED_AHEAD_MS_MAX;
             if was_set_back || state.fired_to < last.key.due {
@@ -49,7 +56,6 @@ impl HeldRecords {
             }
         }
         state.in_hand.clone_from(&due);
-        state.add_changed(&due);
         Ok(due)
     }
 
@@ -94,7 +100,7 @@ impl HeldRecords {
         let place = state.copied_in_hand.remove(&key.id).unwrap_or(place);
         // If its segment is gone, there is nothing to keep.
         if place.hold >= first_kept {
-            state.unreadable.insert(key.id, TimerEntry { key, place });
+            state.stalled.insert(key.id, TimerEntry { key, place });
         } else {
             state.copies.remove(key.id);
         }
@@ -105,7 +111,7 @@ impl HeldRecords {
     /// Lets the fire loop try the unreadable records again. The disk may be able to read them by then.
     pub fn retry_unreadable(&self) {
         let mut state = self.lock();
-        for (_, entry) in std::mem::take(&mut state.unreadable) {
+        for (_, entry) in std::mem::take(&mut state.stalled) {
             state.timers.insert(entry);
         }
     }

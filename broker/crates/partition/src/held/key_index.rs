@@ -4,13 +4,13 @@
 //! key                                              value, behind its CRC32C u32
 //! topic id 16 | partition i32 | schedule key       schedule id i64 | due time in its HOLD i64 | run of the process that wrote the entry u64
 //!                                                  | 1 u8, only if the record is an occurrence of a schedule
-//! topic id 16 | partition i32                      the highest schedule id that was written i64
+//! topic id 16 | partition i32                      the highest offset of a record or a frame that was written i64
 //! 16 zeros | number of a write u64                 nothing; see `sync_count.rs`
 //! topic id 16 | -1 - partition i32                 the release of the zone data with which all schedules were compared
 //! ```
 //! The index is derived: its readers check an entry against the timers and the HOLD. Entries that a crash lost are read from the log again,
 //! because a checkpoint of timers is written only when the index is durable up to it. After a power loss the index can have records that the
-//! log lost. These hide older ones of their keys, so all keys of the partition are read from the log again then. The highest schedule id shows that.
+//! log lost. These hide older ones of their keys, so all keys of the partition are read from the log again then. The highest offset shows that.
 
 mod open;
 mod sync_count;
@@ -29,7 +29,7 @@ use bytes::{Buf, BufMut, Bytes};
 use kafka_compat::record_headers::{REPEAT_STATE, SCHEDULE_KEY};
 use parking_lot::Mutex;
 use storage::{
-    frame::HoldFrame,
+    frame::{CancelTarget, CommandsFrame, HoldFrame},
     kv::{Kv, KvError, Writes},
     units::{DueTime, Offset, PartitionKey, ScheduleId, TopicId},
 };
@@ -80,6 +80,8 @@ pub(crate) struct NewKey {
     pub(super) id: ScheduleId,
     pub(super) due: DueTime,
     pub(super) repeats: bool,
+    /// The offset of the frame that gives the record its key. It lies behind the id after a commit, or if the record was copied forward.
+    pub(super) frame: Offset,
 }
 
 impl KeyIndex {
@@ -183,6 +185,7 @@ impl KeyIndex {
             id,
             due,
             repeats,
+            frame,
         } in keyed
         {
             value.clear();
@@ -191,7 +194,7 @@ impl KeyIndex {
             value.put_u64(self.run);
             value.extend(repeats.then_some(1));
             writes.put(&entry(partition, key), &value);
-            last = last.max(*id);
+            last = last.max(*id).max(ScheduleId(frame.0));
         }
         writes.put(&entry(partition, LAST_ID), &last.0.to_be_bytes());
         self.write(&*self.made()?, writes)
@@ -395,10 +398,29 @@ impl NewKey {
                     id: entry.id,
                     due: entry.due,
                     repeats: record.last_header(REPEAT_STATE).is_some(),
+                    frame: hold.base_offset,
                 });
             }
         }
         Ok(keyed)
+    }
+
+    /// Returns the records that get their keys from the settled commands at the offset `frame`.
+    pub(crate) fn all_settled(commands: &CommandsFrame, frame: Offset) -> Vec<Self> {
+        let keyed = commands.entries.iter().filter_map(|(target, command)| {
+            let CancelTarget::Key(key) = target else {
+                return None;
+            };
+            let (id, due) = command.held_successor()?;
+            Some(Self {
+                key: key.clone(),
+                id,
+                due,
+                repeats: command.is_upsert(),
+                frame,
+            })
+        });
+        keyed.collect()
     }
 }
 

@@ -8,7 +8,12 @@ use std::{
 
 use bytes::Bytes;
 use scheduler::{StoreOptions, TimerStore};
-use storage::{batch::BatchHeader, frame::HoldFrame, log::Log, units::Offset};
+use storage::{
+    batch::BatchHeader,
+    frame::{CommandsFrame, HoldFrame},
+    log::Log,
+    units::Offset,
+};
 use tokio::time::Instant;
 
 use super::{
@@ -77,10 +82,19 @@ fn for_each_key(
         if at >= frames.end || Instant::now() > deadline {
             return Ok(ControlFlow::Break(()));
         }
-        let hold = HoldFrame::parse(frame).map_err(|error| RecoveryError::Frame(at, error))?;
-        if let Some(hold) = hold.filter(|hold| hold.has_keys && !frame.header.is_transactional()) {
-            NewKey::all_in(&hold)?.into_iter().for_each(&mut *each);
-        }
+        let damaged = |error| RecoveryError::Frame(at, error);
+        let keys = if frame.header.is_transactional() {
+            Vec::new()
+        } else if let Some(hold) = HoldFrame::parse(frame)
+            .map_err(damaged)?
+            .filter(|hold| hold.has_keys)
+        {
+            NewKey::all_in(&hold)?
+        } else {
+            let commands = CommandsFrame::parse(frame).map_err(damaged)?;
+            NewKey::all_settled(&commands.unwrap_or_default(), at)
+        };
+        keys.into_iter().for_each(&mut *each);
         Ok(ControlFlow::Continue(()))
     })
     .map(drop)

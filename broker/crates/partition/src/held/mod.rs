@@ -18,9 +18,12 @@
 //!   unsettled; a crash after leaves it settled.
 //!
 //! A recurring schedule is a chain of held records: the unit that delivers one occurrence holds the next (`own_unit`, ADR 21).
+//! The cancels and schedule keys of a transaction wait for its commit (`commands`, `settling`, ADR 42).
 
 pub mod accept;
+pub(crate) mod batch_changes;
 pub mod change_request;
+mod commands;
 pub mod copy_forward;
 mod copying;
 mod due_times;
@@ -45,6 +48,7 @@ pub(crate) mod scan;
 mod schedule_keys;
 pub mod search;
 pub mod settled;
+pub(crate) mod settling;
 mod size;
 mod state;
 mod timer_files;

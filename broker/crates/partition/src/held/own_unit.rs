@@ -1,4 +1,4 @@
-//! Builds a unit in which the broker itself holds and drops records: `[HOLD][CANCEL][FIRE]`.
+//! Builds a unit in which the broker itself holds and drops records: `[HOLD][CANCEL][FIRE]`, or `[HOLD][CANCEL][COMMANDS]` for a commit.
 //!
 //! A crash or a change of the leader keeps or loses a unit as a whole. So the log never has a delivered occurrence without the next one, nor a
 //! paused schedule beside its old record.
@@ -8,7 +8,7 @@ use kafka_compat::record_headers::{MESSAGE_ID, ended_record, with_state};
 use scheduler::{ENDED, TimerEntry, TimerKey};
 use storage::{
     batch::BatchHeader,
-    frame::{CancelAction, CancelEntry, CancelFrame, EXPIRED, Hold, Holds},
+    frame::{CancelAction, CancelEntry, CancelFrame, CommandsFrame, EXPIRED, Hold, Holds},
     log::{Frame, Unit},
     record::{Record, RecordError, RecordRef},
     units::{DueTime, TimestampMs},
@@ -26,11 +26,27 @@ pub(crate) struct OwnUnit {
     holds: Vec<(Hold, Vec<u8>)>,
     hold_bytes: usize,
     dropped: Vec<CancelEntry>,
+    /// The COMMANDS frame of a commit.
+    settled: Option<Frame>,
     /// The request id of the CANCEL frame.
     pub(crate) request_id: Bytes,
 }
 
 impl OwnUnit {
+    /// Returns the unit in which commands of a transaction take effect.
+    pub(crate) fn settling(
+        dropped: Vec<CancelEntry>,
+        commands: &CommandsFrame,
+        now: TimestampMs,
+    ) -> Self {
+        let (header, body) = commands.settled(now);
+        Self {
+            dropped,
+            settled: Some(Frame { header, body }),
+            ..Self::default()
+        }
+    }
+
     /// Holds the record of a schedule again, as another occurrence. The message id counts only for the upsert.
     pub(crate) fn hold_occurrence(
         &mut self,
@@ -126,7 +142,8 @@ impl OwnUnit {
             entries: self.dropped,
         };
         let header = BatchHeader::plain(offsets.max(1), now.0);
-        let frames = opened_by_hold(&header, &holds, (cancel, fire), None, now);
+        let rest = self.settled.into_iter().chain(fire);
+        let frames = opened_by_hold(&header, &holds, (cancel, rest), None, now);
         Ok((Unit { frames }, NewHolds::of(&holds)))
     }
 }

@@ -125,16 +125,18 @@ impl HeldRecords {
     }
 
     /// Returns whether a schedule key has a record that is held, is being fired, or remembers an ended schedule. Blocks on the disk.
-    pub(crate) fn holds_key(
-        &self,
-        state: &mut HeldState,
-        key: &Bytes,
-    ) -> Result<bool, AppendError> {
+    pub(crate) fn holds_key(&self, state: &mut HeldState, key: &Bytes) -> Result<bool, HeldError> {
         let found = self.waiting_under(
             state,
             std::slice::from_ref(key),
             &KeyedRecords::default(),
             &RunPlaces::default(),
+        );
+        let found = found.map_err(HeldError::Append)?;
+        check_decided(
+            state,
+            key,
+            found.iter().flatten().next().map(|(_, timer)| timer),
         )?;
         Ok(found.is_none_or(|timers| !timers.is_empty()))
     }
@@ -161,6 +163,7 @@ impl HeldRecords {
                 None => self.wait_ahead_of_fire_loop(&mut state),
             }
         };
+        check_decided(&state, key, timer.as_ref())?;
         let record = timer.map(|timer| Loader::new(self).read(&timer));
         Ok((state, timer.zip(record.transpose()?.flatten())))
     }
@@ -239,6 +242,18 @@ impl HeldRecords {
             }
         }
     }
+}
+
+/// Fails if the commit of a transaction would change a schedule key, or drop its record.
+fn check_decided(
+    state: &HeldState,
+    key: &Bytes,
+    timer: Option<&TimerEntry>,
+) -> Result<(), HeldError> {
+    if state.is_key_undecided(key) || timer.is_some_and(|timer| state.is_named(timer.key.id)) {
+        return Err(HeldError::KeyUndecided);
+    }
+    Ok(())
 }
 
 /// Returns whether a held record has this schedule key. After a power loss, the index may name an id that was lost with the log's end, and

@@ -49,7 +49,7 @@ impl HeldRecords {
         let uncommitted = state.uncommitted.iter();
         uncommitted
             .chain(&state.in_hand)
-            .chain(state.unreadable.values())
+            .chain(state.stalled.values())
             .chain(state.transactional.iter())
             .filter(|entry| has_bookkeeping || !entry.key.is_bookkeeping())
             .map(|entry| PendingSize {
@@ -85,7 +85,7 @@ impl HeldRecords {
         let taken_out = state
             .in_hand
             .iter()
-            .chain(state.unreadable.values())
+            .chain(state.stalled.values())
             .chain(upserted);
         let dues: Vec<_> = taken_out.map(|entry| entry.key.due).collect();
         let not_committed = state.uncommitted.iter().chain(state.transactional.iter());
@@ -117,7 +117,7 @@ impl HeldState {
         [
             self.timers.oldest_hold(),
             self.in_hand.iter().map(|e| e.place.hold).min(),
-            self.unreadable.values().map(|e| e.place.hold).min(),
+            self.stalled.values().map(|e| e.place.hold).min(),
             self.first_outside(),
         ]
         .into_iter()

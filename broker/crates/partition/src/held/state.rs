@@ -8,6 +8,7 @@
 //! | HOLD with copies of held records | [`HeldState::copy_forward`] |
 //! | FIRE | [`HeldState::fire`] |
 //! | CANCEL | [`HeldState::change`] |
+//! | COMMANDS | [`HeldState::add_commands`], at the commit [`HeldState::settle_commands`] |
 //! | marker of a transaction | [`HeldState::end_transaction`] |
 //!
 //! Partitions call them when they append, and [`HeldState::apply_frame`] calls them for frames that are read from the log.
@@ -21,12 +22,14 @@ use bytes::Bytes;
 use scheduler::{HoldPlace, Marks, RunPlaces, StoreError, TimerEntry, TimerKey, TimerStore};
 use storage::{
     control::MarkerKind,
+    frame::{CancelTarget, CommandsFrame},
     log::AppendError,
     units::{DueTime, Offset, ScheduleId, TimestampMs},
 };
 
 use super::{
     change_request::{Change, ChangeResult},
+    commands::Commands,
     copying::{CopyingForward, UncommittedCopies},
     key_index::NewKey,
     transactional::Transactional,
@@ -36,12 +39,14 @@ use crate::request_ids::Requests;
 
 /// The held records of a partition.
 ///
-/// *Invariant*: a held record is in exactly one of `transactional`, `uncommitted`, `timers`, `in_hand` and `unreadable`. A record that is
+/// *Invariant*: a held record is in exactly one of `transactional`, `uncommitted`, `timers`, `in_hand` and `stalled`. A record that is
 /// in none of them was fired, cancelled, or dropped with an aborted transaction.
 #[derive(Debug)]
 pub struct HeldState {
     /// Held records of open transactions.
     pub(super) transactional: Transactional,
+    /// The cancels and schedule keys of open transactions.
+    pub(super) commands: Commands,
     /// Held records that are appended but not committed.
     pub(super) uncommitted: Uncommitted,
     /// Copies of held records that are appended but not committed. The records keep their old places until then.
@@ -56,9 +61,9 @@ pub struct HeldState {
     pub(super) in_hand: Vec<TimerEntry>,
     /// The places of copies that were committed while their records were in hand. The fire loop still reads the old places.
     pub(super) copied_in_hand: BTreeMap<ScheduleId, HoldPlace>,
-    /// Due records that could not be read from the log. After a bad sector, the fire loop tries them again; other records are tried again
-    /// after a restart, or when they are rescheduled.
-    pub(super) unreadable: BTreeMap<ScheduleId, TimerEntry>,
+    /// Due records that cannot be fired now. One that a command names returns to `timers` if the transaction aborts. One that could not be read
+    /// is tried again after a while if the cause was a bad sector, and else after a restart, or when it is rescheduled.
+    pub(super) stalled: BTreeMap<ScheduleId, TimerEntry>,
     /// The last requests that changed held records, with their results.
     pub(crate) requests: Requests<ChangeResult>,
     /// Old segments whose records are being copied forward.
@@ -85,6 +90,7 @@ impl HeldState {
     pub(super) fn new(timers: TimerStore, checkpoint: Marks, first_kept: Offset) -> Self {
         Self {
             transactional: Transactional::default(),
+            commands: Commands::default(),
             uncommitted: Uncommitted::default(),
             copies: UncommittedCopies::default(),
             timers,
@@ -92,7 +98,7 @@ impl HeldState {
             first_kept,
             in_hand: Vec::new(),
             copied_in_hand: BTreeMap::new(),
-            unreadable: BTreeMap::new(),
+            stalled: BTreeMap::new(),
             requests: Requests::default(),
             copying: None,
             is_damaged: false,
@@ -109,6 +115,7 @@ impl HeldState {
     pub(crate) fn close(&mut self) {
         self.closed = true;
         self.transactional = Transactional::default();
+        self.commands = Commands::default();
         self.uncommitted.clear();
     }
 
@@ -164,8 +171,18 @@ impl HeldState {
         }
     }
 
+    /// Keeps the commands of the frame at `at` until the end of their producer's transaction.
+    pub fn add_commands(&mut self, producer_id: i64, at: Offset, commands: CommandsFrame) {
+        self.commands.add(producer_id, at, commands);
+    }
+
+    /// Forgets commands that have taken effect. The CANCEL of their unit has dropped the records that they named.
+    pub fn settle_commands(&mut self, commands: &CommandsFrame) {
+        self.commands.settle(commands);
+    }
+
     /// Ends a producer's transaction, whose marker has the time `at` and ends at `end`. A commit keeps its held records until they are due;
-    /// an abort drops them. Returns whether any held records were committed.
+    /// an abort drops them and its commands. Returns whether any records can fire now that could not before.
     pub fn end_transaction(
         &mut self,
         producer_id: i64,
@@ -174,8 +191,14 @@ impl HeldState {
         end: Offset,
     ) -> bool {
         let committed = self.transactional.end(producer_id, kind, at);
-        let has_records = !committed.is_empty();
+        let mut has_records = !committed.is_empty();
         self.hold(end, committed);
+        for id in self.commands.end(producer_id) {
+            if let Some(entry) = self.stalled.remove(&id) {
+                self.timers.insert(entry);
+                has_records = true;
+            }
+        }
         has_records
     }
 
@@ -228,7 +251,7 @@ impl HeldState {
         }
         let others = self.uncommitted.change(records, moved);
         for entry in self.transactional.change(others, moved) {
-            if self.unreadable.remove(&entry.key.id).is_none() {
+            if self.stalled.remove(&entry.key.id).is_none() {
                 self.timers.remove(entry);
             }
             if let Some(entry) = moved(entry) {
@@ -254,8 +277,8 @@ impl HeldState {
                 let id = entry.key.id;
                 if self.is_in_hand(id) {
                     self.copied_in_hand.insert(id, place);
-                } else if let Some(unreadable) = self.unreadable.get_mut(&id) {
-                    unreadable.place = place;
+                } else if let Some(stalled) = self.stalled.get_mut(&id) {
+                    stalled.place = place;
                 } else {
                     self.timers.relocate(entry, place);
                 }
@@ -283,17 +306,22 @@ impl HeldState {
         self.copies.last_end()
     }
 
-    /// Returns the first HOLD frame with a record that is not in the timers yet.
+    /// Returns the first frame with a record that is not in the timers yet, or with an undecided command.
     pub(super) fn first_outside(&self) -> Option<Offset> {
         let uncommitted = self.uncommitted.iter().map(|entry| entry.place.hold).min();
-        let transactional = self.transactional.first_hold();
-        uncommitted.into_iter().chain(transactional).min()
+        uncommitted.into_iter().chain(self.first_undecided()).min()
     }
 
-    /// Returns the first HOLD frame with a record that cannot be copied forward now.
+    /// Returns the first frame with a held record or a command of an open transaction.
+    fn first_undecided(&self) -> Option<Offset> {
+        let hold = self.transactional.first_hold();
+        hold.into_iter().chain(self.commands.first_frame()).min()
+    }
+
+    /// Returns the first frame with a record or a command that cannot be copied forward now.
     pub(crate) fn first_fixed_hold(&self) -> Option<Offset> {
-        let unreadable = self.unreadable.values().map(|entry| entry.place.hold);
-        unreadable.chain(self.transactional.first_hold()).min()
+        let stalled = self.stalled.values().map(|entry| entry.place.hold);
+        stalled.chain(self.first_undecided()).min()
     }
 
     /// Returns how much of the log the timers cover.
@@ -330,7 +358,7 @@ impl HeldState {
         let mut held = self.timers.scan(TimerKey::FIRST, end, usize::MAX).unwrap();
         assert_eq!(held.len(), self.timers.len());
         held.extend(self.uncommitted.iter());
-        held.extend(self.in_hand.iter().chain(self.unreadable.values()));
+        held.extend(self.in_hand.iter().chain(self.stalled.values()));
         let of = |entry: &TimerEntry, is_open| (entry.key.id, (entry.key.due, is_open));
         let open = self.transactional.iter().map(|entry| of(entry, true));
         let held = held.iter().map(|entry| of(entry, false));
@@ -347,9 +375,26 @@ impl HeldState {
         self.transactional.find(id).is_some()
     }
 
-    /// Returns the producers whose transactions hold records, and have no marker yet.
+    /// Returns whether the commit of a transaction would drop this record.
+    pub fn is_named(&self, id: ScheduleId) -> bool {
+        self.commands.names(id)
+    }
+
+    /// Returns whether a transaction has an undecided command for this schedule key.
+    pub fn is_key_undecided(&self, key: &Bytes) -> bool {
+        let target = CancelTarget::Key(key.clone());
+        self.commands.for_target(&target).next().is_some()
+    }
+
+    /// Returns whether a producer's transaction has commands that are not settled.
+    pub fn has_commands(&self, producer_id: i64) -> bool {
+        self.commands.count(producer_id) > 0
+    }
+
+    /// Returns the producers whose transactions have held records or commands, and no marker yet.
     pub fn undecided_producers(&self) -> Vec<i64> {
-        self.transactional.producers().collect()
+        let holding = self.transactional.producers();
+        holding.chain(self.commands.producers()).collect()
     }
 
     /// Returns the timer of a held record if it has exactly this due time. May read from the disk.
@@ -377,7 +422,7 @@ impl HeldState {
         known: &RunPlaces,
     ) -> Result<Option<TimerEntry>, StoreError> {
         let elsewhere = self.find_before_timers(id);
-        if let Some(entry) = elsewhere.or_else(|| self.unreadable.get(&id)) {
+        if let Some(entry) = elsewhere.or_else(|| self.stalled.get(&id)) {
             return Ok(Some(*entry));
         }
         let Some(due) = self.timers.moved_to(id).or(hold_due) else {

@@ -116,13 +116,13 @@ impl HeldRecords {
     ) -> Result<Captured, StoreError> {
         let log_end = OffsetAndEpoch::end_of(&self.log);
         let marks = state.marks(log_end.offset);
-        // The checkpoint has the unreadable records as ordinary timers, so that the next start tries to fire them.
-        let unreadable: Vec<_> = state.unreadable.values().copied().collect();
-        for entry in &unreadable {
+        // The checkpoint has the stalled records as ordinary timers, so that the next start tries to fire them.
+        let stalled: Vec<_> = state.stalled.values().copied().collect();
+        for entry in &stalled {
             state.timers.insert(*entry);
         }
         let captured = state.timers.capture(now, marks);
-        for entry in unreadable {
+        for entry in stalled {
             state.timers.remove(entry);
         }
         Ok(Captured {
@@ -193,7 +193,7 @@ impl HeldRecords {
         let options = state.timers.options().clone();
         let timers = recovery::rebuild(&self.log, options, uncommitted, now)?;
         state.timers = timers;
-        state.unreadable.clear();
+        state.stalled.clear();
         state.is_damaged = false;
         Ok(())
     }

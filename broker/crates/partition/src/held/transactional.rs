@@ -42,6 +42,12 @@ impl Transactional {
         transactions.find_map(|held| held.get(position(held, id)?))
     }
 
+    /// Returns the record with this id, if it belongs to this producer's transaction.
+    pub(super) fn find_of(&self, producer_id: i64, id: ScheduleId) -> Option<&TimerEntry> {
+        let held = self.0.get(&producer_id)?;
+        held.get(position(held, id)?)
+    }
+
     /// Replaces the given records by what `moved` returns for them, or removes them if it returns `None`. Returns the records that belong to no open
     /// transaction.
     pub(super) fn change(

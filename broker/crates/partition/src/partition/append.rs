@@ -1,30 +1,25 @@
 //! Appends units to the log of a partition, and changes its held records and message ids in the same order.
 
-use std::{collections::HashSet, io, sync::atomic::Ordering};
+use std::{io, sync::atomic::Ordering};
 
 use common::effect::Effect;
 use kafka_compat::records::BatchReport;
-use scheduler::TimerEntry;
 use storage::{
-    control::Marker,
-    frame::{CancelAction, CancelEntry},
     log::{AppendError, Frame, Noted, Origin, Unit},
-    units::{Producer, TimestampMs},
+    units::TimestampMs,
 };
 
-use super::{Ended, Partition};
+use super::Partition;
 use crate::{
     dedup::{NotAppended, Once},
-    held::{
-        HeldState, SettledRecords, accept::Accepted, change_request::Change, own_unit::OwnUnit,
-    },
+    held::{HeldState, accept::Accepted, change_request::Change, own_unit::OwnUnit},
     held_log,
     leadership::AppendedUnit,
 };
 
 impl Partition {
     /// Appends a batch of a producer, in one unit with the cancels of held records that it asks for. If the batch is in a transaction, its
-    /// held records wait for the marker. With `once`, the batch is appended only if its message ids are still as the lookup found them.
+    /// held records and commands wait for the marker. With `once`, the batch is appended only if its message ids are still as the lookup found them.
     pub fn append(
         &self,
         accepted: Accepted,
@@ -50,35 +45,28 @@ impl Partition {
             let current = self.leader_epoch();
             return Err(AppendError::Fenced { current }.into());
         }
-        found.complete(&mut accepted.report);
-        let SettledRecords {
-            cancelled: mut settled,
-            mut replaced,
-            ..
-        } = found;
-        let cancelled = settled.len();
-        let ids: HashSet<_> = settled.iter().map(|entry| entry.key.id).collect();
-        replaced.retain(|entry| !ids.contains(&entry.key.id));
-        let missed = self.plan_upserts(&mut held, &mut accepted, &replaced, now)?;
-        settled.extend(replaced);
-        let entry = |(at, settled): (usize, &TimerEntry)| CancelEntry {
-            id: settled.key.id,
-            due: Some(settled.key.due),
-            action: if at < cancelled {
-                CancelAction::Cancelled
-            } else {
-                CancelAction::Replaced
-            },
-        };
-        let entries = settled.iter().enumerate().map(entry).collect();
+        let transaction = accepted.transaction();
+        // A retry only gets the answer of its original.
+        let is_new = |accepted: &Accepted| !self.log.has(accepted.original());
+        if held.must_wait(&accepted, &found) && is_new(&accepted) {
+            return Err(NotAppended::Undecided);
+        }
+        let changes = held.changes_of(&mut accepted, &found);
+        if transaction.is_some_and(|producer| held.has_too_many_commands(producer, &changes))
+            && is_new(&accepted)
+        {
+            return Err(NotAppended::TooManyCommands);
+        }
+        let missed = self.plan_upserts(&mut held, &mut accepted, &changes.predecessors, now)?;
+        let commands = changes.commands(&accepted);
+        let mut dropped = changes.dropped;
         let is_unread = !accepted.has_ordinary();
         if !is_unread {
             self.produced_at.store(now.0, Ordering::Relaxed);
         }
-        let original = *accepted.original();
         let (answer, oldest) = (accepted.answer, accepted.oldest);
         let report = std::mem::take(&mut accepted.report);
-        let (unit, new) = accepted.into_unit(entries, now);
+        let (unit, new) = accepted.into_unit(std::mem::take(&mut dropped.entries), &commands, now);
         let noted = Noted {
             oldest,
             ..Noted::default()
@@ -89,28 +77,29 @@ impl Partition {
             None => append()?,
         };
         if appended.duplicate_of.is_none() {
-            let pending = settled.iter().filter(|entry| !entry.key.is_bookkeeping());
-            self.metrics.cancelled(pending.count());
+            self.metrics.cancelled(dropped.count_of_users());
             self.metrics.dropped(0, missed);
             (self.metrics)
                 .without_effect(report.count(Effect::NotFound), report.count(Effect::Ended));
-            if !settled.is_empty() {
-                held.change(&settled, Change::Cancel);
+            if !dropped.timers.is_empty() {
+                held.change(&dropped.timers, Change::Cancel);
             }
-            let new = new.at(appended.unit_base);
+            let base = appended.unit_base;
+            let new = new.at(base);
             held_log::log(
                 &self.topic,
                 self.key.index,
-                &settled,
+                &dropped.timers,
                 "cancelled or replaced",
             );
             held_log::log(&self.topic, self.key.index, &new.timers, "held");
-            if original.is_transactional() {
-                held.hold_in_transaction(original.producer_id, new.timers);
+            if let Some(producer_id) = transaction {
+                held.hold_in_transaction(producer_id, new.timers);
+                held.add_commands(producer_id, base, commands.at(base));
             } else {
                 held.hold(appended.committed_at.offset, new.timers);
+                self.held.remember_keys(&mut held, new.keys);
             }
-            self.held.remember_keys(&mut held, new.keys);
             appended.is_unread = is_unread;
             appended.base_offset = answer.unwrap_or(appended.base_offset);
         }
@@ -160,24 +149,6 @@ impl Partition {
         held.hold(appended.committed_at.offset, new.timers);
         self.held.remember_keys(held, new.keys);
         Ok(appended)
-    }
-
-    /// Appends the marker of a producer's transaction. A commit lets its held records fire when they are due; an abort drops them.
-    /// [`storage::log::Log::marker_unit`] explains `may_hide`.
-    pub fn append_marker(
-        &self,
-        producer: Producer,
-        marker: Marker,
-        may_hide: bool,
-        now: TimestampMs,
-    ) -> Result<Ended, AppendError> {
-        let mut held = self.held.lock();
-        let unit = self.log().marker_unit(marker, producer, may_hide, now.0);
-        let appended = self.append_as(unit, now, Origin::Marker(marker))?;
-        let committed_at = appended.committed_at;
-        let arms = held.end_transaction(producer.id, marker.kind, now, committed_at.offset);
-        self.end_ids(producer.id, marker.kind);
-        Ok(Ended { committed_at, arms })
     }
 
     /// Appends a unit of the broker itself, which has no records to hold.

@@ -1,6 +1,6 @@
 //! Leaves out the records of a batch whose message ids the log already has.
 
-use std::{collections::HashMap, io, pin::pin};
+use std::{collections::HashMap, io};
 
 use common::effect::Effect;
 use kafka_compat::records::{self, BatchReport, Checked, HeldBatch, MessageIds, Refusal};
@@ -10,9 +10,9 @@ use storage::{
     log::AppendError,
     units::{Offset, ScheduleId, TimestampMs},
 };
-use tokio::time::{Instant, timeout_at};
+use tokio::time::Instant;
 
-use super::{AppendedBatch, Attempt, ProduceError, ProducedBatch};
+use super::{AppendedBatch, Attempt, ProduceError, ProducedBatch, wait_for_end};
 use crate::{
     Once,
     held::{
@@ -43,8 +43,7 @@ impl ProducedBatch<'_> {
         let mut is_first = true;
         loop {
             // Subscribes before the lookup, so that no end of a transaction is missed.
-            let mut ended = pin!(partition.transaction_ended());
-            ended.as_mut().enable();
+            let ended = partition.transaction_ended();
             if header.has_producer_id() && partition.log().has(&header) {
                 // The log recognizes a retry by its sequence, whatever its message ids are.
                 let mut accepted = self.without(&mut whole, &ids, &IdLookup::default())?;
@@ -101,11 +100,7 @@ impl ProducedBatch<'_> {
                 Attempt::Full(error) if !is_first => return Err(error),
                 // A batch that is too large may fit without its duplicates.
                 Attempt::Full(_) | Attempt::Outdated => {}
-                Attempt::Undecided => {
-                    let ended = timeout_at(deadline, ended).await;
-                    ended.map_err(|_late| ProduceError::Undecided)?;
-                    return Ok(None);
-                }
+                Attempt::Undecided => return wait_for_end(ended, deadline).await,
             }
             is_first = false;
         }

@@ -11,7 +11,10 @@ use storage::{
     log::{AppendError, Guard, Origin},
     units::{DueTime, TimestampMs},
 };
-use tokio::time::Instant;
+use tokio::{
+    sync::futures::Notified,
+    time::{Instant, timeout_at},
+};
 
 use crate::{
     AppendedUnit, NotAppended, Once, Partition, Registry,
@@ -64,7 +67,7 @@ pub enum ProduceError {
     Log(AppendError),
     /// The batch exceeds the limit that the text names.
     Limit(String),
-    /// An open transaction of another producer has one of the message ids, and has not ended in time.
+    /// An open transaction of another producer has one of the message ids or schedule keys, and has not ended in time.
     Undecided,
     /// No more message ids can be kept in memory.
     TooManyIds,
@@ -89,7 +92,7 @@ enum Attempt {
     Full(ProduceError),
     /// The lookup of the message ids is outdated.
     Outdated,
-    /// An open transaction has one of the message ids.
+    /// An open transaction has one of the message ids or schedule keys.
     Undecided,
 }
 
@@ -104,8 +107,19 @@ impl Attempt {
     }
 }
 
+/// Waits until a transaction has `ended`. The result lets the caller of [`ProducedBatch::append`] try again.
+async fn wait_for_end(
+    ended: Notified<'_>,
+    deadline: Instant,
+) -> Result<Option<AppendedBatch>, ProduceError> {
+    let ended = timeout_at(deadline, ended).await;
+    ended
+        .map(|()| None)
+        .map_err(|_late| ProduceError::Undecided)
+}
+
 impl ProducedBatch<'_> {
-    /// Appends the records. If an open transaction decides whether one of them is a duplicate, waits until `deadline` for its end, and returns
+    /// Appends the records. If an open transaction has one of their message ids or schedule keys, waits until `deadline` for its end, and returns
     /// `None`. The caller then tries again with the current time, from which the dedup window counts.
     pub async fn append(
         &self,
@@ -168,8 +182,12 @@ impl ProducedBatch<'_> {
             return self.append_without_duplicates(checked, deadline).await;
         }
         let count = checked.batch.header.records_count;
-        let attempt = self.attempt(accept::accept(checked), count, None)?;
-        attempt.into_result().map(Some)
+        // This comes before the attempt, so that no end of a transaction is missed.
+        let ended = self.partition.transaction_ended();
+        match self.attempt(accept::accept(checked), count, None)? {
+            Attempt::Undecided => wait_for_end(ended, deadline).await,
+            attempt => attempt.into_result().map(Some),
+        }
     }
 
     fn is_stored(&self, records: Option<&Bytes>) -> bool {
@@ -207,6 +225,9 @@ impl ProducedBatch<'_> {
             })),
             Err(NotAppended::Changed) => Ok(Attempt::Outdated),
             Err(NotAppended::Undecided) => Ok(Attempt::Undecided),
+            Err(error @ NotAppended::TooManyCommands) => {
+                Err(ProduceError::Limit(error.to_string()))
+            }
             Err(NotAppended::Log(error)) => Err(error.into()),
             Err(NotAppended::Crowded(Crowded::Memory)) => Err(ProduceError::TooManyIds),
             Err(NotAppended::Crowded(Crowded::Open)) => Err(ProduceError::Limit(

@@ -2,6 +2,8 @@
 
 mod ahead;
 mod clock;
+mod commands;
+mod commands_model;
 mod copied_forward;
 mod crowded;
 mod ended;

@@ -84,24 +84,6 @@ fn a_cancel_before_the_marker_wins_also_on_a_replica() {
     }
 }
 
-#[test]
-fn cancels_and_schedule_keys_are_refused_in_a_transaction() {
-    let world = World::new();
-    let id = world.hold(T0 + HOUR);
-    for (name, value) in [
-        ("chronos-cancel", id.to_string()),
-        ("chronos-schedule-key", "k".into()),
-    ] {
-        let refused = world.produce_in_transaction(1, 0, &[(vec![(name, value)], "")]);
-        let why = refused.unwrap_err();
-        assert!(
-            why.contains(&format!("{name} is not possible in a transaction")),
-            "{why}"
-        );
-    }
-    assert_eq!(world.pending(), 1);
-}
-
 fn step() -> impl Strategy<Value = Step> {
     prop_oneof![
         3 => (1..6usize).prop_map(Step::Read),

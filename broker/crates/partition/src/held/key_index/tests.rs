@@ -16,6 +16,7 @@ fn put(index: &KeyIndex, key: &[u8], id: i64) {
         id: ScheduleId(id),
         due: DueTime(1),
         repeats: false,
+        frame: Offset(0),
     };
     index.put(PARTITION, [&new]).unwrap();
 }
@@ -34,6 +35,7 @@ fn the_removal_of_a_partition_spares_its_neighbors() {
         id: ScheduleId(7),
         due: DueTime(1),
         repeats: false,
+        frame: Offset(0),
     };
     for partition in partitions {
         keys.put(partition, [&new]).unwrap();

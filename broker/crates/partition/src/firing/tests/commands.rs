@@ -1,0 +1,225 @@
+//! Tests of cancels, schedule keys and schedules in transactions.
+
+use storage::{
+    control::{
+        Marker,
+        MarkerKind::{Abort, Commit},
+    },
+    units::Producer,
+};
+
+use super::{
+    recurring::{Headers, KEY, cancel_by_key, change, delivered, every_second, send, with},
+    transactional::at,
+    *,
+};
+use crate::{KeyChange, held::batch_changes::COMMANDS_MAX};
+
+pub(super) fn keyed(key: &dyn ToString, due: i64) -> Headers {
+    with(at(due), "chronos-schedule-key", key)
+}
+
+pub(super) fn cancel_of_key(key: &dyn ToString) -> Headers {
+    vec![
+        ("chronos-cancel", "key".into()),
+        ("chronos-schedule-key", key.to_string()),
+    ]
+}
+
+pub(super) fn cancel_of_id(id: i64) -> Headers {
+    vec![("chronos-cancel", id.to_string())]
+}
+
+/// Sends a record in a producer's transaction. Returns its offset.
+pub(super) fn send_in(world: &World, producer_id: i64, headers: Headers, value: &str) -> i64 {
+    let sent = try_send_in(world, producer_id, &[(headers, value)]);
+    sent.unwrap()
+}
+
+fn try_send_in(world: &World, producer_id: i64, batch: &[(Headers, &str)]) -> Result<i64, String> {
+    let producers = world.partition.log().producers();
+    let known = producers.iter().find(|producer| producer.id == producer_id);
+    let sequence = known.map_or(0, |producer| producer.last_sequence + 1);
+    let sent = world.produce_in_transaction(producer_id, sequence, batch);
+    sent.map(|unit| unit.base_offset.0)
+}
+
+/// Settles one command of a committed transaction. Returns false if it has none left.
+pub(super) fn settle_one(world: &World, producer_id: i64) -> bool {
+    let (mut held, places) = world.partition.held().lock_for_step(producer_id, 1);
+    let step = held.next_step(producer_id, 1, &places).unwrap();
+    let appended = step.map(|step| world.partition.append_step(&mut held, step, world.now()));
+    appended.transpose().unwrap().is_some()
+}
+
+pub(super) fn id_of_key(world: &World, key: &str) -> Option<i64> {
+    let mut loader = Loader::new(world.partition.held());
+    let held = loader.load_by_key(key.as_bytes()).unwrap();
+    held.map(|held| held.id.0)
+}
+
+fn must_wait(sent: Result<impl std::fmt::Debug, String>) {
+    let why = sent.unwrap_err();
+    assert!(why.contains("an open transaction has one of"), "{why}");
+}
+
+#[tokio::test]
+async fn a_named_record_waits_for_the_marker_and_others_do_not() {
+    for (marker, expected) in [(Commit, "2000 new"), (Abort, "100 old")] {
+        let mut world = World::new();
+        send(&world, keyed(&"k", T0 + 100), "old");
+        send(&world, keyed(&"other", T0 + 200), "other");
+        send_in(&world, 1, keyed(&"k", T0 + 2_000), "new");
+        world.tick(T0 + 1_000);
+        assert_eq!(delivered(&world), ["200 other"]);
+        must_wait(world.produce(&[(cancel_by_key(), "")]));
+        send(&world, keyed(&"other", T0 + HOUR), "later");
+        world.end(1, marker);
+        world.tick(T0 + 3_000);
+        assert_eq!(delivered(&world), ["200 other", expected]);
+    }
+}
+
+/// The index of schedule keys survives a power loss that takes the last step.
+#[tokio::test]
+async fn the_next_leader_continues_after_each_step_of_settling() {
+    const COMMANDS: usize = 5;
+    for (steps, loses_last_step) in (0..=COMMANDS).flat_map(|steps| [(steps, false), (steps, true)])
+    {
+        let mut world = World::new();
+        let old = ["replaced", "cancelled", "by id", "stored", "kept"]
+            .map(|key| send(&world, keyed(&key, T0 + 100), key));
+        let replacing = send_in(&world, 1, keyed(&"replaced", T0 + HOUR), "replacing");
+        send_in(&world, 1, cancel_of_key(&"cancelled"), "");
+        send_in(&world, 1, cancel_of_id(old[2]), "");
+        send_in(
+            &world,
+            1,
+            vec![("chronos-schedule-key", "stored".into())],
+            "now",
+        );
+        send_in(&world, 1, keyed(&"new", T0 + 50), "first");
+        let new = send_in(&world, 1, keyed(&"new", T0 + 60), "second");
+        let mut before_last_step = None;
+        for _ in 0..steps {
+            before_last_step = Some(world.disk.synced_copy());
+            assert!(settle_one(&world, 1));
+        }
+        if let Some(disk) = before_last_step.filter(|_| loses_last_step) {
+            let keys = Arc::clone(&world.keys);
+            drop(world);
+            world = World::open_with(disk, T0, &[], keys).unwrap();
+            assert!(world.partition.held().lock().has_commands(1));
+        } else {
+            world = world.restarted(T0);
+            let has_commands = world.partition.held().lock().has_commands(1);
+            assert_eq!(has_commands, steps < COMMANDS);
+        }
+        world.tick(T0 + 1_000);
+        assert_eq!(world.delivered_ids(), [old[4]], "{steps} steps");
+        world.end(1, Commit);
+        world = world.restarted(T0 + 1_000);
+        assert_eq!(id_of_key(&world, "replaced"), Some(replacing));
+        assert_eq!(id_of_key(&world, "new"), Some(new));
+        world.tick(T0 + HOUR);
+        assert_eq!(world.delivered_ids(), [old[4], new, replacing]);
+        assert_eq!(world.pending(), 0);
+    }
+}
+
+#[tokio::test]
+async fn a_marker_that_the_log_refuses_settles_nothing() {
+    let world = World::new();
+    let id = send(&world, keyed(&"k", T0 + HOUR), "v");
+    send_in(&world, 1, cancel_by_key(), "");
+    let marker = Marker {
+        kind: Commit,
+        coordinator_epoch: 0,
+        transaction_version: 0,
+    };
+    let earlier = Producer { id: 1, epoch: -1 };
+    let ended = (world.partition).append_marker(earlier, marker, true, world.now());
+    assert!(ended.is_err());
+    world.end(1, Abort);
+    assert_eq!(id_of_key(&world, "k"), Some(id));
+}
+
+#[tokio::test]
+async fn an_upsert_takes_over_unless_its_transaction_has_cancelled_the_schedule() {
+    let twice = || with(every_second(), "chronos-repeat-count", &2);
+    for (cancels, expected) in [
+        (None, &["1000 old", "2000 new"][..]),
+        (Some(false), &["1000 old", "2000 new", "3000 new"]),
+        (Some(true), &["1000 old", "2000 new", "3000 new"]),
+    ] {
+        let mut world = World::new();
+        send(&world, twice(), "old");
+        world.tick(T0 + 1_500);
+        if let Some(by_id) = cancels {
+            let of_id = cancel_of_id(id_of_key(&world, "k").unwrap());
+            send_in(&world, 1, if by_id { of_id } else { cancel_by_key() }, "");
+            // Another upsert would take over from a schedule that may be cancelled, and a pause would hide it from a cancel by id.
+            must_wait(try_send_in(&world, 2, &[(twice(), "other")]));
+            must_wait(world.produce(&[(twice(), "other")]));
+            let paused = (world.partition).change_by_key(&KEY, KeyChange::Pause, b"", world.now());
+            assert!(matches!(paused, Err(HeldError::KeyUndecided)));
+        }
+        send_in(&world, 1, twice(), "replaced");
+        send_in(&world, 1, twice(), "new");
+        world = world.restarted(T0 + 1_500);
+        world.end(1, Commit);
+        for now in [2_000, 3_000, 4_000] {
+            world.tick(T0 + now);
+        }
+        assert_eq!(delivered(&world), expected, "{cancels:?}");
+    }
+}
+
+#[tokio::test]
+async fn an_upsert_keeps_the_pause_and_an_occurrence_that_became_due() {
+    let mut world = World::new();
+    send(&world, every_second(), "old");
+    send_in(&world, 1, every_second(), "new");
+    world.tick(T0 + 1_200);
+    world.end(1, Commit);
+    world.tick(T0 + 1_200);
+    world.tick(T0 + 2_000);
+    assert_eq!(delivered(&world), ["1200 new", "2000 new"]);
+    assert!(change(&world, KeyChange::Pause));
+    send_in(&world, 2, every_second(), "paused");
+    world.end(2, Commit);
+    world.tick(T0 + 9_000);
+    assert_eq!((delivered(&world).len(), world.pending()), (2, 1));
+}
+
+#[tokio::test]
+async fn a_transaction_has_a_limit_of_commands_and_can_still_commit() {
+    const PER_BATCH: usize = 10_000;
+    let world = World::new();
+    send(&world, keyed(&0, T0 + HOUR), "v");
+    for first in (0..COMMANDS_MAX).step_by(PER_BATCH) {
+        let batch = (first..first + PER_BATCH).map(|key| (cancel_of_key(&key), ""));
+        try_send_in(&world, 1, &batch.collect::<Vec<_>>()).unwrap();
+    }
+    let why = try_send_in(&world, 1, &[(cancel_of_key(&"one more"), "")]).unwrap_err();
+    assert!(why.contains("may have 200000 different"), "{why}");
+    send_in(&world, 1, cancel_of_key(&7), "");
+    world.end(1, Commit);
+    assert_eq!(world.pending(), 0);
+}
+
+#[tokio::test]
+async fn commands_are_refused_below_level_4() {
+    let world = World::new();
+    world.partition.held().set_cancel_level(false);
+    let id = world.hold(T0 + HOUR);
+    for (headers, name) in [
+        (cancel_of_id(id), "chronos-cancel"),
+        (keyed(&"k", T0 + HOUR), "chronos-schedule-key"),
+    ] {
+        let why = try_send_in(&world, 1, &[(headers, "")]).unwrap_err();
+        let expected = format!("{name} is not possible in a transaction");
+        assert!(why.contains(&expected), "{why}");
+    }
+    assert_eq!(world.pending(), 1);
+}

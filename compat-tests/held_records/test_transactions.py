@@ -1,0 +1,78 @@
+"""Cancels, schedule keys and schedules in transactions. The load `transactional-timers` of the torture checks the same under faults."""
+
+from __future__ import annotations
+
+from confluent_kafka import Producer
+
+from harness.clients import create_topic, producer
+from harness.cluster import Cluster
+from harness.commands import records, rows
+from harness.waiting import WAIT_S, wait_until
+
+from .test_cancels import CANCEL, offsets
+from .test_copied_headers import AFTER, KEY, fail_over, held
+
+
+def transactional(cluster: Cluster, name: str) -> Producer:
+    """Returns a producer that can begin a transaction."""
+    client = producer(cluster.bootstrap, **{"transactional.id": name})
+    client.init_transactions(WAIT_S)
+    return client
+
+
+def begin(client: Producer, topic: str, *batch: tuple[str, dict[str, str]]) -> list[int]:
+    """Begins a transaction with these values and headers. Returns the offsets of their acks."""
+    acked: list[int] = []
+    client.begin_transaction()
+    for value, headers in batch:
+        client.produce(topic, value, partition=0, headers=headers, on_delivery=lambda error, message: acked.append(error or message.offset()))
+        assert not client.flush(WAIT_S)
+    return acked
+
+
+def values(cluster: Cluster, topic: str) -> list[str]:
+    """Returns the values of the held records, sorted."""
+    return sorted(row["value"] for row in held(cluster, topic))
+
+
+def test_commands_act_at_the_commit_on_the_next_leader_and_an_abort_leaves_no_trace(cluster: Cluster, name: str) -> None:
+    create_topic(cluster.bootstrap, name)
+    before = ["by id", "by key", "replaced"]
+    by_id, *_ = offsets(cluster.bootstrap, name, *((key, {KEY: key, AFTER: "1h"}) for key in before))
+    commands = [
+        ("", {CANCEL: str(by_id)}),
+        ("", {KEY: "by key", CANCEL: "key"}),
+        ("own", {KEY: "own", AFTER: "1ms"}),
+        ("", {KEY: "own", CANCEL: "key"}),
+        ("schedule", {KEY: "schedule", "chronos-repeat": "@every 1h"}),
+        ("replacing", {KEY: "replaced", AFTER: "1h"}),
+    ]
+    client = transactional(cluster, name)
+    begin(client, name, *commands)
+    client.abort_transaction(WAIT_S)
+    assert values(cluster, name) == before
+    *_, replacing = begin(client, name, *commands)
+    fail_over(cluster, name)
+    assert values(cluster, name) == before
+    client.commit_transaction(WAIT_S)
+    assert rows(cluster, "schedule", "get", "-t", name, "-s", "replaced")[0]["schedule_id"] == replacing
+    assert values(cluster, name) == ["replacing", "schedule"]
+    offsets(cluster.bootstrap, name, ("", {CANCEL: str(replacing)}))
+    assert values(cluster, name) == ["schedule"] and not records(cluster, name)
+
+
+def test_an_open_transaction_delays_only_its_own_keys(cluster: Cluster, name: str) -> None:
+    create_topic(cluster.bootstrap, name)
+    client = transactional(cluster, name)
+    (named,) = offsets(cluster.bootstrap, name, ("named", {KEY: "k", AFTER: "1h"}))
+    begin(client, name, ("replacing", {KEY: "k", AFTER: "1h"}))
+    rows(cluster, "schedule", "fire", "-t", name, named)
+    later = producer(cluster.bootstrap)
+    later.produce(name, "", headers={KEY: "k", CANCEL: "key"})
+    offsets(cluster.bootstrap, name, ("other", {KEY: "other", AFTER: "300ms"}))
+    # This consumer has `read_committed`.
+    (delivered,) = wait_until("a record is delivered", lambda: records(cluster, name), WAIT_S)
+    assert delivered.value() == b"other" and later.flush(0) == 1
+    client.commit_transaction(WAIT_S)
+    assert not later.flush(WAIT_S)
+    assert not held(cluster, name) and len(records(cluster, name)) == 1

@@ -2,20 +2,25 @@
 
 from __future__ import annotations
 
+import shutil
+from pathlib import Path
+
 from confluent_kafka import Producer
 
 from harness.clients import create_topic, producer
 from harness.cluster import Cluster
 from harness.commands import records, rows
+from harness.fixtures import node_of_fixture
+from harness.node import Node
 from harness.waiting import WAIT_S, wait_until
 
 from .test_cancels import CANCEL, offsets
 from .test_copied_headers import AFTER, KEY, fail_over, held
 
 
-def transactional(cluster: Cluster, name: str) -> Producer:
+def transactional(bootstrap: str, name: str) -> Producer:
     """Returns a producer that can begin a transaction."""
-    client = producer(cluster.bootstrap, **{"transactional.id": name})
+    client = producer(bootstrap, **{"transactional.id": name})
     client.init_transactions(WAIT_S)
     return client
 
@@ -47,7 +52,7 @@ def test_commands_act_at_the_commit_on_the_next_leader_and_an_abort_leaves_no_tr
         ("schedule", {KEY: "schedule", "chronos-repeat": "@every 1h"}),
         ("replacing", {KEY: "replaced", AFTER: "1h"}),
     ]
-    client = transactional(cluster, name)
+    client = transactional(cluster.bootstrap, name)
     begin(client, name, *commands)
     client.abort_transaction(WAIT_S)
     assert values(cluster, name) == before
@@ -55,7 +60,7 @@ def test_commands_act_at_the_commit_on_the_next_leader_and_an_abort_leaves_no_tr
     fail_over(cluster, name)
     assert values(cluster, name) == before
     client.commit_transaction(WAIT_S)
-    assert rows(cluster, "schedule", "get", "-t", name, "-s", "replaced")[0]["schedule_id"] == replacing
+    assert rows(cluster, "schedule", "get", "-t", name, "-s", "replaced")[0]["value"] == "replacing"
     assert values(cluster, name) == ["replacing", "schedule"]
     offsets(cluster.bootstrap, name, ("", {CANCEL: str(replacing)}))
     assert values(cluster, name) == ["schedule"] and not records(cluster, name)
@@ -63,7 +68,7 @@ def test_commands_act_at_the_commit_on_the_next_leader_and_an_abort_leaves_no_tr
 
 def test_an_open_transaction_delays_only_its_own_keys(cluster: Cluster, name: str) -> None:
     create_topic(cluster.bootstrap, name)
-    client = transactional(cluster, name)
+    client = transactional(cluster.bootstrap, name)
     (named,) = offsets(cluster.bootstrap, name, ("named", {KEY: "k", AFTER: "1h"}))
     begin(client, name, ("replacing", {KEY: "k", AFTER: "1h"}))
     rows(cluster, "schedule", "fire", "-t", name, named)
@@ -76,3 +81,40 @@ def test_an_open_transaction_delays_only_its_own_keys(cluster: Cluster, name: st
     client.commit_transaction(WAIT_S)
     assert not later.flush(WAIT_S)
     assert not held(cluster, name) and len(records(cluster, name)) == 1
+
+
+def test_an_undo_returns_what_a_commit_has_cancelled(cluster: Cluster, name: str) -> None:
+    create_topic(cluster.bootstrap, name)
+    offsets(cluster.bootstrap, name, *((f"old {key}", {KEY: key, AFTER: "1h"}) for key in ("cancelled", "replaced", "both")))
+    client = transactional(cluster.bootstrap, name)
+    holds = [(f"new {key}", {KEY: key, AFTER: "1h"}) for key in ("replaced", "both")]
+    begin(client, name, *holds, *(("", {KEY: key, CANCEL: "key"}) for key in ("cancelled", "both")))
+    client.commit_transaction(WAIT_S)
+    begin(client, name, ("aborted", {KEY: "cancelled", AFTER: "1h"}))
+    client.abort_transaction(WAIT_S)
+    begin(client, name, *[("open", {KEY: "debounced", AFTER: "1h"})] * 2)
+    rows(cluster, "schedule", "copy", "-t", name, "--cancelled", "-1h..")
+    assert values(cluster, name) == ["new both", "new replaced", "old cancelled"]
+    client.abort_transaction(WAIT_S)
+
+
+def write_fixture(node: Node) -> None:
+    """Commits the replacement of one key, and leaves a transaction with commands for it and for another key open."""
+    years = {AFTER: "3000d"}
+    create_topic(node.kafka, "t")
+    offsets(node.kafka, "t", ("replaced", {KEY: "a", **years}), ("kept", {KEY: "b", **years}))
+    client = transactional(node.kafka, "writer")
+    begin(client, "t", ("committed", {KEY: "a", **years}))
+    client.commit_transaction(WAIT_S)
+    begin(client, "t", ("open", {KEY: "a", **years}), ("", {KEY: "b", CANCEL: "key"}))
+
+
+def test_the_fixture_keeps_settled_commands_and_drops_aborted_ones(scratch: Path) -> None:
+    node = node_of_fixture("v0.4.0-commands", scratch, ["transaction.state.log.num.partitions=1"], write_fixture)
+    # Only the log has the keys then.
+    shutil.rmtree(node.data / "1/index/keys")
+    with node:
+        transactional(node.kafka, "writer")
+        assert [row["value"] for key in "ab" for row in node.rows("schedule", "get", "-t", "t", "-s", key)] == ["committed", "kept"]
+        offsets(node.kafka, "t", ("", {KEY: "a", CANCEL: "key"}))
+        assert [row["value"] for row in node.rows("schedule", "list", "-t", "t")] == ["kept"]

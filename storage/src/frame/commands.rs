@@ -28,8 +28,8 @@ pub enum CancelTarget {
 pub enum Successor {
     /// The command is a cancel.
     None,
-    /// The record of the command is stored at once.
-    Stored,
+    /// The successor is stored at once, or its own transaction has cancelled it.
+    Unheld,
     /// The record of the command is held, and gets the schedule key.
     Held {
         /// The due time in its HOLD.
@@ -55,7 +55,7 @@ impl Command {
     pub fn held_successor(&self) -> Option<(ScheduleId, DueTime)> {
         match self.successor {
             Successor::Held { due, .. } => Some((ScheduleId(self.offset.0), due)),
-            Successor::None | Successor::Stored => None,
+            Successor::None | Successor::Unheld => None,
         }
     }
 
@@ -133,7 +133,7 @@ impl CommandsFrame {
                 (command.named).map_or((NO_RECORD, NO_RECORD), |(id, due)| (id.0, due.0));
             let (successor, due) = match command.successor {
                 Successor::None => (0, NO_RECORD),
-                Successor::Stored => (1, NO_RECORD),
+                Successor::Unheld => (1, NO_RECORD),
                 Successor::Held { due, repeats } => (2 + u8::from(repeats), due.0),
             };
             body.put_i64(command.offset.0);
@@ -159,7 +159,7 @@ fn read_entry(b: &mut Bytes, index: usize) -> Result<(CancelTarget, Command), Fr
     let named = Some(named).filter(|(id, _)| id.0 != NO_RECORD);
     let successor = match (b.get_u8(), DueTime(b.get_i64())) {
         (0, _) => Successor::None,
-        (1, _) => Successor::Stored,
+        (1, _) => Successor::Unheld,
         (code @ (2 | 3), due) => Successor::Held {
             due,
             repeats: code == 3,
@@ -203,7 +203,7 @@ mod tests {
         };
         let commands = [
             (CancelTarget::Id(ScheduleId(7)), named, Successor::None),
-            (key(), None, Successor::Stored),
+            (key(), None, Successor::Unheld),
             (key(), named, held(false)),
             (key(), None, held(true)),
         ];

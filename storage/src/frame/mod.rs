@@ -52,7 +52,7 @@
 //! ```text
 //!  4  count             u32
 //!  8  entries: offset i64 | named schedule_id i64 (-1) | its due i64 (-1)
-//!       | successor u8 (0 none, 1 stored at once, 2 held, 3 held as an occurrence) | its due i64 (-1)
+//!       | successor u8 (0 none, 1 stored at once or cancelled, 2 held, 3 held as an occurrence) | its due i64 (-1)
 //!       | length u16, the schedule key (empty: a cancel by id)
 //! ```
 

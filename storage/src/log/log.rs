@@ -97,7 +97,7 @@ pub struct Log {
     pub(super) has_unsynced_epoch: AtomicBool,
     pub(super) segments: RwLock<Arc<Vec<Arc<Segment>>>>,
     pub(super) committed: RwLock<Committed>,
-    /// Start of the first transaction whose end is not committed. It is set before records of the transaction are committed, and removed after
+    /// The first visible unit of a transaction whose end is not committed. It is set before that unit is committed, and removed after
     /// its marker is, so it has to be read after `committed`.
     pub(super) unstable: RwLock<Option<TransactionStart>>,
     pub(super) offsets: watch::Sender<Offsets>,
@@ -114,6 +114,8 @@ pub struct Log {
 pub(crate) struct Writer {
     pub(super) active: Arc<Segment>,
     pub(super) log_start: Offset,
+    /// See [`Log::set_waits_for_hidden`].
+    pub(super) waits_for_hidden: bool,
     /// All frames below were deleted, hidden ones too. The log start can be lower.
     pub(super) deleted_to: Offset,
     /// See [`Log::compacted_to`].

@@ -88,21 +88,30 @@ pub(super) async fn get(
     let key = stored_key(broker, &request.topic, &request.schedule_key)?;
     let details = Some((broker.now(), times_limit(request.limit)?));
     let partitions = lookup::partitions(broker, &request.topic, &request.partitions)?;
-    let mut undecided = partitions.clone();
-    undecided.retain(|partition| partition.held().lock().is_key_undecided(&key));
+    let read = |partitions: Vec<Arc<Partition>>| {
+        let key = key.clone();
+        blocking(move || {
+            let mut found = Vec::new();
+            let mut undecided = Vec::new();
+            for partition in partitions {
+                let with_ended = request.include_ended && partition.config().remembers_ended;
+                let is_undecided = partition.held().is_key_undecided(&key)?;
+                let held = Loader::new(partition.held()).load_keyed(&key, with_ended)?;
+                if is_undecided {
+                    undecided.push(Arc::clone(&partition));
+                }
+                let held = held.map(|held| to_message(&partition, &held, details));
+                found.extend(held.filter(|held| with_ended || !held.ended));
+            }
+            Ok((found, undecided))
+        })
+    };
+    let (found, undecided) = read(partitions.clone()).await?;
+    if undecided.is_empty() {
+        return Ok(found);
+    }
     markers::wait(broker, &undecided).await?;
-    blocking(move || {
-        let mut found = Vec::new();
-        for partition in partitions {
-            let mut loader = Loader::new(partition.held());
-            let with_ended = request.include_ended && partition.config().remembers_ended;
-            let held = loader.load_keyed(&key, with_ended)?;
-            let held = held.map(|held| to_message(&partition, &held, details));
-            found.extend(held.filter(|held| with_ended || !held.ended));
-        }
-        Ok(found)
-    })
-    .await
+    Ok(read(partitions).await?.0)
 }
 
 /// Changes the held records of a key. Returns them as they were before.
@@ -116,7 +125,7 @@ pub(super) async fn change(
     let mut found = Vec::new();
     let mut has_one_time = false;
     for partition in &partitions {
-        match change_in(broker, partition, &key, change, &Bytes::new()).await? {
+        match change_in(broker, partition, &key, change, (&Bytes::new(), None)).await? {
             Ok(held) => found.extend(held.map(|held| to_message(partition, &held, None))),
             // Another partition may have a schedule with the same key.
             Err(HeldError::NotRecurring) => has_one_time = true,
@@ -139,19 +148,26 @@ pub(super) async fn change(
     Ok(found)
 }
 
-/// Changes the held record of a key in one partition, after the transactions that have commands for it. Returns the record as it was before.
+/// Changes the held record of a key in one partition, after the transactions that have commands for it, if it then fits the filter. Returns
+/// the record as it was before.
 async fn change_in(
     broker: &Broker,
     partition: &Arc<Partition>,
     key: &Bytes,
     change: KeyChange,
-    label: &Bytes,
+    (label, filter): (&Bytes, Option<Arc<Filter>>),
 ) -> Result<Result<Option<HeldRecord>, HeldError>, Status> {
     let key = key.clone();
     let label = label.clone();
     let clock = Arc::clone(&broker.clock);
     let fire = broker.fire.clone();
     markers::when_decided(partition, move |partition| {
+        if let Some(filter) = &filter {
+            let held = Loader::new(partition.held()).load_by_key(&key)?;
+            if !held.is_some_and(|held| filter.fits(&held)) {
+                return Ok(None);
+            }
+        }
         let held = partition.change_by_key(&key, change, &label, clock.earliest())?;
         if held.is_some() {
             fire.watch(partition);
@@ -195,7 +211,14 @@ pub(super) async fn cancel_matching(
     });
     let (mut counts, undecided) = scan.await?;
     for (partition, key) in undecided {
-        let cancelled = change_in(broker, &partition, &key, KeyChange::Cancel, &label).await?;
+        let cancelled = change_in(
+            broker,
+            &partition,
+            &key,
+            KeyChange::Cancel,
+            (&label, Some(Arc::clone(&filter))),
+        )
+        .await?;
         counts.cancelled += i64::from(cancelled.map_err(|error| held_status(&error))?.is_some());
     }
     confirm(&filter.partitions).await?;

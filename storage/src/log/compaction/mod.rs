@@ -161,7 +161,7 @@ impl Log {
         // Records of an open transaction can still be aborted. The last stable offset passes its hidden frames, and those below the log start.
         let committed = self.committed().high_watermark;
         let undecided = self.writer().state.producers.transactions.first_undecided();
-        let committed = undecided.map_or(committed, |first| first.min(committed));
+        let committed = undecided.map_or(committed, |first| first.offset.min(committed));
         let segments = Arc::clone(&self.segments.read());
         let mut closed = Vec::new();
         for pair in segments.windows(2) {

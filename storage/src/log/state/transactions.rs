@@ -291,10 +291,13 @@ impl Transactions {
     }
 
     /// Returns the start of the first transaction that is open or whose marker is not committed, even if it has only hidden frames.
-    pub(crate) fn first_undecided(&self) -> Option<Offset> {
+    pub(crate) fn first_undecided(&self) -> Option<TransactionStart> {
         let open = self.open.values().next();
         let ending = self.ending.iter().map(|(_, ending)| ending);
-        ending.chain(open).map(|it| it.began.offset).min()
+        ending
+            .chain(open)
+            .map(|it| it.began)
+            .min_by_key(|began| began.offset)
     }
 
     /// Whether an open transaction of this producer has held records or commands.

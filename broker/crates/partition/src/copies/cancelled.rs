@@ -227,7 +227,8 @@ impl Page<'_> {
                 || next_id.is_none_or(|id| header.is_hidden() && *id <= header.last_offset())
         };
         // The records of each producer whose transaction has no marker so far, and those of aborted ones. An undo must not commit them.
-        let (mut undecided, mut aborted) = (HashMap::<i64, Vec<ScheduleId>>::new(), Vec::new());
+        let mut undecided = HashMap::<i64, Vec<ScheduleId>>::new();
+        let mut uncommitted = Vec::new();
         try_scan(log, Offset(first), &wanted, |frame| {
             let unit = Offset(frame.header.base_offset);
             let producer = frame.header.producer_id;
@@ -237,7 +238,7 @@ impl Page<'_> {
             if let Some(marker) = Marker::read(frame) {
                 let ended = undecided.remove(&producer).unwrap_or_default();
                 if marker.kind == MarkerKind::Abort {
-                    aborted.extend(ended);
+                    uncommitted.extend(ended);
                 }
             }
             let taken = self
@@ -248,11 +249,15 @@ impl Page<'_> {
             }
             Ok::<_, HeldError>(ControlFlow::Continue(()))
         })?;
-        let mut undecided = undecided.into_values().flatten();
-        if let Some(id) = undecided.find(|id| matches!(self.found.get(id), Some(Some(_)))) {
-            return Err(HeldError::Undecided(id));
+        for id in undecided.into_values().flatten() {
+            // Only the command of a transaction drops such a record by its key, and a debounce always has some.
+            if self.cancels.get(&id).is_some_and(|it| it.may_be_replaced) {
+                uncommitted.push(id);
+            } else if matches!(self.found.get(&id), Some(Some(_))) {
+                return Err(HeldError::Undecided(id));
+            }
         }
-        for id in aborted {
+        for id in uncommitted {
             self.found.entry(id).and_modify(|held| *held = None);
         }
         Ok(())

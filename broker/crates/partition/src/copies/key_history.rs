@@ -147,10 +147,8 @@ impl KeyHistory {
                 self.note(key_of(&record), unit, record.last_header(CANCEL).is_none());
             }
         } else if let Some(commands) = CommandsFrame::parse(frame).map_err(damaged)? {
-            for (target, command) in &commands.entries {
-                if let CancelTarget::Key(key) = target {
-                    self.note(Some(key), unit, command.successor != Successor::None);
-                }
+            if !unit.is_transactional {
+                self.note_settled(&commands, unit.offset);
             }
         } else if !(header.is_hidden() || header.is_fire() || header.is_control()) {
             let unreadable = || {
@@ -176,12 +174,33 @@ impl KeyHistory {
         Ok(())
     }
 
-    fn note(&mut self, key: Option<&[u8]>, unit: UnitFacts, is_record: bool) {
-        let Some(key) = key.map(|key| self.hash(key)) else {
-            return;
-        };
+    /// Notes the commands that the unit at `at` settles.
+    fn note_settled(&mut self, commands: &CommandsFrame, at: Offset) {
+        for (target, command) in &commands.entries {
+            let CancelTarget::Key(key) = target else {
+                continue;
+            };
+            let Some(key) = self.hash_if_noted(key) else {
+                continue;
+            };
+            // A transaction cancels its own record when the cancel arrives. The commit does not use the key again.
+            let used_at = command.held_successor().map_or(command.offset, |_| at);
+            let last = self.last.entry(key).or_default();
+            *last = used_at.max(*last);
+            if command.successor != Successor::None {
+                self.replacing.insert((key, at));
+            }
+        }
+    }
+
+    /// Returns the hash of a key, unless the history is full and the request does not need it.
+    fn hash_if_noted(&mut self, key: &[u8]) -> Option<KeyHash> {
         self.is_full |= self.last.len() + self.replacing.len() >= ENTRIES_MAX;
-        if !self.is_full || self.watched.contains(&key) {
+        Some(self.hash(key)).filter(|key| !self.is_full || self.watched.contains(key))
+    }
+
+    fn note(&mut self, key: Option<&[u8]>, unit: UnitFacts, is_record: bool) {
+        if let Some(key) = key.and_then(|key| self.hash_if_noted(key)) {
             if !unit.is_transactional {
                 self.last.insert(key, unit.offset);
             }

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use scheduler::{TimerEntry, TimerKey};
 use storage::{
     frame::{CancelAction, CancelEntry, CancelTarget, Command, CommandsFrame, Successor},
-    units::{Offset, ScheduleId},
+    units::{Offset, ScheduleId, TimestampMs},
 };
 
 use super::{HeldState, SettledRecords, accept::Accepted};
@@ -55,25 +55,46 @@ impl Dropped {
 
 impl HeldState {
     /// Returns whether a batch must wait for the marker of another transaction. Outside transactions, each key with undecided commands waits. In a
-    /// transaction only an upsert does, and only for a command that would let its schedule begin anew: two transactions that wait for each other
-    /// would both run into their timeouts.
-    pub(crate) fn must_wait(&self, accepted: &Accepted, found: &SettledRecords) -> bool {
+    /// transaction only an upsert may have to: two transactions that wait for each other would both run into their timeouts.
+    pub(crate) fn must_wait(
+        &self,
+        accepted: &Accepted,
+        found: &SettledRecords,
+        now: TimestampMs,
+    ) -> bool {
         if self.commands.is_empty() {
             return false;
         }
-        let mut replaced = found.replaced.iter().map(|timer| timer.key.id);
         let Some(producer_id) = accepted.transaction() else {
             return accepted.keys.iter().any(|key| self.is_key_undecided(key))
-                || replaced.any(|id| self.is_named(id));
+                || found
+                    .replaced
+                    .iter()
+                    .any(|timer| self.is_named(timer.key.id));
         };
-        let ends_schedule = |target: CancelTarget| {
-            let mut commands = self.commands.for_target(&target);
-            commands.any(|(of, command)| of != producer_id && !command.is_upsert())
-        };
-        let mut keys = accepted.upserts.iter().map(|upsert| upsert.key.clone());
-        keys.any(|key| ends_schedule(CancelTarget::Key(key)))
-            || !accepted.upserts.is_empty()
-                && replaced.any(|id| ends_schedule(CancelTarget::Id(id)))
+        if accepted.upserts.is_empty() {
+            return false;
+        }
+        let by_key = found.replaced_by_key();
+        let mut keys = accepted.upserts.iter().map(|upsert| &upsert.key);
+        keys.any(|key| self.upsert_must_wait(producer_id, (key, by_key.get(key).copied()), now))
+    }
+
+    /// Returns whether an upsert waits for the command of another transaction. It does if that would let the schedule begin anew, and if
+    /// the `current` occurrence is due: upserts in transactions that overlap would keep it from being delivered for ever.
+    fn upsert_must_wait(
+        &self,
+        producer_id: i64,
+        (key, current): (&Bytes, Option<&TimerEntry>),
+        now: TimestampMs,
+    ) -> bool {
+        let of_key = CancelTarget::Key(key.clone());
+        let is_first = self.commands.get(producer_id, &of_key).is_none();
+        let is_due = is_first && current.is_some_and(|timer| timer.key.due.0 <= now.0);
+        let of_id = current.map(|timer| CancelTarget::Id(timer.key.id));
+        let targets = [&of_key].into_iter().chain(&of_id);
+        let mut commands = targets.flat_map(|target| self.commands.for_target(target));
+        commands.any(|(of, command)| of != producer_id && (is_due || !command.is_upsert()))
     }
 
     /// Returns the changes of a batch, and notes in its report which cancels find nothing.
@@ -114,7 +135,7 @@ impl HeldState {
             cancelled.contains(&id)
                 || (self.commands.get(producer_id, &CancelTarget::Id(id))).is_some()
         };
-        let by_key: HashMap<_, _> = found.replaced_keys.iter().zip(&found.replaced).collect();
+        let by_key = found.replaced_by_key();
         for key in keys {
             let target = CancelTarget::Key(key.clone());
             let current = by_key.get(key).copied();
@@ -128,6 +149,19 @@ impl HeldState {
             (changes.deferred).push((target, current.map(|timer| timer.key)));
         }
         changes
+    }
+
+    /// Returns the records that count for the topic's limits now, and not any more after a batch.
+    pub(super) fn freed_by(&self, accepted: &Accepted, found: &SettledRecords) -> Vec<TimerEntry> {
+        let mut freed = at_once(found).dropped;
+        if let Some(producer_id) = accepted.transaction() {
+            let own = self.in_transaction(producer_id, &accepted.keys, found);
+            for timer in own.dropped.timers {
+                freed.add(timer, CancelAction::Replaced);
+            }
+        }
+        freed.timers.retain(|timer| !self.is_named(timer.key.id));
+        freed.timers
     }
 
     /// Returns whether a transaction would have more than [`COMMANDS_MAX`] commands with those of a batch.
@@ -158,7 +192,7 @@ impl BatchChanges {
         if self.deferred.is_empty() {
             return CommandsFrame::default();
         }
-        let stored = (accepted.stored_keys.iter()).map(|key| (key, (Offset(0), Successor::Stored)));
+        let stored = (accepted.stored_keys.iter()).map(|key| (key, (Offset(0), Successor::Unheld)));
         let held = accepted.holds().filter_map(|(hold, _)| {
             let successor = Successor::Held {
                 due: hold.due,

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, HashMap, hash_map::Entry};
 
 use storage::{
-    frame::{CancelTarget, Command, CommandsFrame},
+    frame::{CancelTarget, Command, CommandsFrame, Successor},
     units::{Offset, ScheduleId},
 };
 
@@ -50,16 +50,21 @@ impl NamedRecords {
 impl Commands {
     /// Adds the commands of the frame at `at` to their producer's transaction.
     pub(super) fn add(&mut self, producer_id: i64, at: Offset, frame: CommandsFrame) {
-        for (target, command) in frame.entries {
+        for (target, mut command) in frame.entries {
             let of_transaction = (self.by_producer.entry(producer_id)).or_insert(OfTransaction {
                 first_frame: at,
                 by_target: BTreeMap::new(),
             });
             self.named.add(&command);
-            if let Some(earlier) = of_transaction.by_target.insert(target, command) {
+            if let Some(earlier) = of_transaction.by_target.get(&target) {
                 // The new command names the same record, unless that is gone.
-                self.named.remove(&earlier);
+                self.named.remove(earlier);
+                // An undo must know that this record was replaced, and that the cancel was for its successor.
+                if command.successor == Successor::None && earlier.successor != Successor::None {
+                    command.successor = Successor::Unheld;
+                }
             }
+            of_transaction.by_target.insert(target, command);
         }
     }
 
@@ -99,6 +104,11 @@ impl Commands {
     /// Returns whether a command names this record.
     pub(super) fn names(&self, id: ScheduleId) -> bool {
         self.named.0.contains_key(&id)
+    }
+
+    /// Returns the number of records that commands name.
+    pub(super) fn named_count(&self) -> usize {
+        self.named.0.len()
     }
 
     /// Returns the command that a transaction has for a target.

@@ -1,6 +1,9 @@
 //! Finds held records by their ids and due times.
 
-use std::{cmp::Ordering, collections::HashSet};
+use std::{
+    cmp::Ordering,
+    collections::{HashMap, HashSet},
+};
 
 use bytes::Bytes;
 use kafka_compat::records::BatchReport;
@@ -30,11 +33,16 @@ pub struct SettledRecords {
     /// Records with the schedule keys of the batch.
     pub replaced: Vec<TimerEntry>,
     /// The schedule keys of these records.
-    pub(super) replaced_keys: Vec<Bytes>,
+    replaced_keys: Vec<Bytes>,
     redirected: Redirected,
 }
 
 impl SettledRecords {
+    /// Returns the held record of each schedule key that has one.
+    pub(super) fn replaced_by_key(&self) -> HashMap<&Bytes, &TimerEntry> {
+        self.replaced_keys.iter().zip(&self.replaced).collect()
+    }
+
     /// Notes which cancels of a batch have found nothing, neither here nor by `is_undecided`.
     pub(super) fn complete(
         &self,

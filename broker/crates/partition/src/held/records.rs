@@ -95,6 +95,7 @@ impl HeldRecords {
     /// Sets the result of [`Self::has_cancel_level`].
     pub(crate) fn set_cancel_level(&self, has_level: bool) {
         self.has_cancel_level.store(has_level, Ordering::Relaxed);
+        self.log.set_waits_for_hidden(!has_level);
     }
 
     /// Returns whether all replicas would apply a CANCEL of this record. Those of release 0.3.0 ignore one that comes before the record's marker.

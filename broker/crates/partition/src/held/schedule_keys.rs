@@ -178,6 +178,15 @@ impl HeldRecords {
         Ok(state.locate_anywhere(id, Some(due), &RunPlaces::default())?)
     }
 
+    /// Returns whether the commit of a transaction would change a schedule key, or drop its record. Blocks on the disk.
+    pub fn is_key_undecided(&self, key: &Bytes) -> Result<bool, HeldError> {
+        if self.lock().commands.is_empty() {
+            return Ok(false);
+        }
+        let timer = self.timer_of_key(key)?;
+        Ok(check_decided(&self.lock(), key, timer.as_ref()).is_err())
+    }
+
     /// Returns up to `max` schedule keys from `from` on, sorted. Some may have no held record any more. Blocks on the disk.
     pub fn keys_from(&self, from: &[u8], max: usize) -> Result<Vec<(Bytes, Keyed)>, HeldError> {
         Ok(self.keys.entries(self.key, from, max)?)

@@ -1,6 +1,6 @@
 //! Counts held records, and those that are overdue. Finds the oldest HOLD frame that the log must keep.
 
-use std::{collections::HashMap, ops::Add};
+use std::ops::Add;
 
 use scheduler::{StoreError, TimerKey};
 use storage::{
@@ -59,18 +59,24 @@ impl HeldRecords {
             .fold(in_stores, PendingSize::add)
     }
 
+    /// Returns the size that counts for the topic's limits. A record that a commit would drop does not count, so that a transaction can do what
+    /// the same batches can do outside it. Its size is taken to be the average.
+    pub fn size_for_limits(&self) -> PendingSize {
+        let all = self.size();
+        let named = (self.lock().commands.named_count() as u64).min(all.records);
+        PendingSize {
+            records: all.records - named,
+            bytes: all.bytes - all.bytes.checked_div(all.records).unwrap_or(0) * named,
+        }
+    }
+
     /// Returns how many held records a batch cancels or replaces, and their size. Blocks on the disk.
     pub fn size_settled_by(&self, accepted: &Accepted) -> Result<PendingSize, AppendError> {
         let (state, found) = self.lock_and_find(accepted)?;
-        drop(state);
-        let settled = found.cancelled.into_iter().chain(found.replaced);
-        let settled: HashMap<_, _> = settled
-            .map(|entry| (entry.key.id, u64::from(entry.place.bytes)))
-            .collect();
-        let bytes = settled.values().sum();
+        let freed = state.freed_by(accepted, &found);
         Ok(PendingSize {
-            records: settled.len() as u64,
-            bytes,
+            records: freed.len() as u64,
+            bytes: freed.iter().map(|entry| u64::from(entry.place.bytes)).sum(),
         })
     }
 

@@ -381,7 +381,7 @@ impl HeldState {
     }
 
     /// Returns whether a transaction has an undecided command for this schedule key.
-    pub fn is_key_undecided(&self, key: &Bytes) -> bool {
+    pub(super) fn is_key_undecided(&self, key: &Bytes) -> bool {
         let target = CancelTarget::Key(key.clone());
         self.commands.for_target(&target).next().is_some()
     }

@@ -4,7 +4,7 @@
 //! marker as its due time. That time is in the log, so a start finds the same due times. An abort drops the records. Their HOLD frames stay
 //! in the log until retention removes them, and have no effect.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap};
 
 use scheduler::{HoldPlace, TimerEntry, TimerKey};
 use storage::{
@@ -12,17 +12,18 @@ use storage::{
     units::{DueTime, Offset, ScheduleId, TimestampMs},
 };
 
-/// The held records of open transactions, by producer id. Those of a producer are sorted by id.
+/// The held records of open transactions, by producer id.
 #[derive(Debug, Default)]
-pub(super) struct Transactional(HashMap<i64, Vec<TimerEntry>>);
+pub(super) struct Transactional(HashMap<i64, BTreeMap<ScheduleId, TimerEntry>>);
 
 impl Transactional {
     /// Adds held records to their producer's transaction.
     pub(super) fn hold(&mut self, producer_id: i64, timers: impl IntoIterator<Item = TimerEntry>) {
-        self.0.entry(producer_id).or_default().extend(timers);
+        let by_id = timers.into_iter().map(|entry| (entry.key.id, entry));
+        self.0.entry(producer_id).or_default().extend(by_id);
     }
 
-    /// Ends a producer's transaction, whose marker has the time `at`. Returns its held records if it was committed.
+    /// Ends a producer's transaction, whose marker has the time `at`. Returns its held records, sorted by id, if it was committed.
     pub(super) fn end(
         &mut self,
         producer_id: i64,
@@ -32,20 +33,18 @@ impl Transactional {
         let held = self.0.remove(&producer_id).unwrap_or_default();
         match kind {
             MarkerKind::Abort => Vec::new(),
-            MarkerKind::Commit => held.into_iter().map(|entry| armed(entry, at)).collect(),
+            MarkerKind::Commit => held.into_values().map(|entry| armed(entry, at)).collect(),
         }
     }
 
     /// Returns the record with this id.
     pub(super) fn find(&self, id: ScheduleId) -> Option<&TimerEntry> {
-        let mut transactions = self.0.values();
-        transactions.find_map(|held| held.get(position(held, id)?))
+        self.0.values().find_map(|held| held.get(&id))
     }
 
     /// Returns the record with this id, if it belongs to this producer's transaction.
     pub(super) fn find_of(&self, producer_id: i64, id: ScheduleId) -> Option<&TimerEntry> {
-        let held = self.0.get(&producer_id)?;
-        held.get(position(held, id)?)
+        self.0.get(&producer_id)?.get(&id)
     }
 
     /// Replaces the given records by what `moved` returns for them, or removes them if it returns `None`. Returns the records that belong to no open
@@ -56,21 +55,12 @@ impl Transactional {
         moved: impl Fn(TimerEntry) -> Option<TimerEntry>,
     ) -> Vec<TimerEntry> {
         for held in self.0.values_mut() {
-            let mut removed = HashSet::new();
-            records.retain(|record| {
-                let Some(slot) = position(held, record.key.id).and_then(|at| held.get_mut(at))
-                else {
-                    return true;
+            let own = records.extract_if(.., |record| held.contains_key(&record.key.id));
+            for record in own.collect::<Vec<_>>() {
+                match moved(record) {
+                    Some(entry) => held.insert(record.key.id, entry),
+                    None => held.remove(&record.key.id),
                 };
-                if let Some(entry) = moved(*record) {
-                    *slot = entry;
-                } else {
-                    removed.insert(record.key.id);
-                }
-                false
-            });
-            if !removed.is_empty() {
-                held.retain(|entry| !removed.contains(&entry.key.id));
             }
         }
         self.0.retain(|_, held| !held.is_empty());
@@ -84,17 +74,14 @@ impl Transactional {
 
     /// Returns the offset of the first HOLD frame with a record of an open transaction.
     pub(super) fn first_hold(&self) -> Option<Offset> {
-        self.iter().map(|entry| entry.place.hold).min()
+        let first = self.0.values().filter_map(|held| held.values().next());
+        first.map(|entry| entry.place.hold).min()
     }
 
     /// Returns the held records of all open transactions.
     pub(super) fn iter(&self) -> impl Iterator<Item = &TimerEntry> {
-        self.0.values().flatten()
+        self.0.values().flat_map(BTreeMap::values)
     }
-}
-
-fn position(held: &[TimerEntry], id: ScheduleId) -> Option<usize> {
-    held.binary_search_by_key(&id, |entry| entry.key.id).ok()
 }
 
 /// Returns a committed record, which is due at the commit time `at` at the earliest.

@@ -199,12 +199,12 @@ impl Registry {
         self.slots.read().get(&key).cloned()
     }
 
-    /// Returns the number and size of the held records in a topic's partitions on this node.
+    /// Returns the number and size of the held records in a topic's partitions on this node that count for its limits.
     pub fn pending_size(&self, topic: TopicId) -> PendingSize {
         self.slots_where(|key| key.topic == topic)
             .iter()
             .map(|(_, slot)| match slot {
-                Slot::Online(partition) => partition.held().size(),
+                Slot::Online(partition) => partition.held().size_for_limits(),
                 Slot::Following(_) | Slot::Offline { .. } => PendingSize::default(),
             })
             .fold(PendingSize::default(), |sum, size| sum + size)

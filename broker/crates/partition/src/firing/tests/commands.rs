@@ -1,6 +1,7 @@
 //! Tests of cancels, schedule keys and schedules in transactions.
 
 use storage::{
+    batch::ATTR_TRANSACTIONAL,
     control::{
         Marker,
         MarkerKind::{Abort, Commit},
@@ -13,7 +14,10 @@ use super::{
     transactional::at,
     *,
 };
-use crate::{KeyChange, held::batch_changes::COMMANDS_MAX};
+use crate::{
+    KeyChange,
+    held::{accept::accept, batch_changes::COMMANDS_MAX},
+};
 
 pub(super) fn keyed(key: &dyn ToString, due: i64) -> Headers {
     with(at(due), "chronos-schedule-key", key)
@@ -190,6 +194,41 @@ async fn an_upsert_keeps_the_pause_and_an_occurrence_that_became_due() {
     world.end(2, Commit);
     world.tick(T0 + 9_000);
     assert_eq!((delivered(&world).len(), world.pending()), (2, 1));
+}
+
+#[tokio::test]
+async fn upserts_in_overlapping_transactions_let_a_due_occurrence_pass() {
+    let mut world = World::new();
+    send(&world, every_second(), "v");
+    send_in(&world, 1, every_second(), "v");
+    send_in(&world, 2, every_second(), "v");
+    world.tick(T0 + 1_100);
+    world.end(1, Commit);
+    must_wait(try_send_in(&world, 1, &[(every_second(), "v")]));
+    world.end(2, Commit);
+    world.tick(T0 + 1_100);
+    send_in(&world, 1, every_second(), "v");
+    world.end(1, Commit);
+    world.tick(T0 + 2_000);
+    assert_eq!(delivered(&world), ["1100 v", "2000 v"]);
+}
+
+#[tokio::test]
+async fn records_that_a_commit_would_drop_do_not_count_for_the_limits_of_the_topic() {
+    let world = World::new();
+    let held = world.partition.held();
+    let freed_by = |headers: Headers| {
+        let batch = world.check((ATTR_TRANSACTIONAL, 1, 0), &[(headers, "v")]);
+        let freed = held.size_settled_by(&accept(batch.unwrap()));
+        freed.unwrap().records
+    };
+    let id = send(&world, keyed(&"old", T0 + HOUR), "v");
+    assert_eq!(freed_by(cancel_of_id(id)), 1);
+    send_in(&world, 1, cancel_of_id(id), "");
+    send_in(&world, 1, keyed(&"own", T0 + HOUR), "v");
+    assert_eq!(held.size_for_limits().records, 1);
+    assert_eq!(freed_by(cancel_of_id(id)), 0);
+    assert_eq!(freed_by(keyed(&"own", T0 + HOUR)), 1);
 }
 
 #[tokio::test]

@@ -109,14 +109,14 @@ def test_a_bad_record_is_set_aside_and_its_neighbors_are_stored(cluster: Cluster
     create_topic(cluster.bootstrap, name, config={"chronos.invalid.headers": "set-aside"})
     batch = ("before", {ID: "1"}), ("bad", {ID: "2", "chronos-deliver-at": "tomorrow"}), ("after", {ID: "3"})
     assert not any(send(cluster, name, *batch, ("held", {AFTER: "3650d"})))
-    assert not any(send(cluster, name, ("keyed", {KEY: "k", AFTER: "1h"}), **{"transactional.id": name}))
+    assert not any(send(cluster, name, ("keyed", {KEY: "k", AFTER: "soon"}), **{"transactional.id": name}))
     wait_until("the marker", lambda: len(held(cluster, name)) == 3, WAIT_S)
     fail_over(cluster, name)
     assert not any(send(cluster, name, *batch))
     assert values(cluster, name) == ["before", "after"]
     assert "61 * * * *" in refusal(cluster, "schedule", "upsert", "-t", name, "-s", "s", "--repeat", "61 * * * *", "-v", "v")
     bad, keyed = held(cluster, name, "--set-aside")
-    assert "'tomorrow' is neither" in bad["set_aside"] and "in a transaction" in keyed["set_aside"]
+    assert "'tomorrow' is neither" in bad["set_aside"] and "'soon'" in keyed["set_aside"]
     assert "'tomorrow' is neither" in cluster.nodes[0].ctl("schedule", "list", "-t", name).stdout
     assert cluster.leader(name).metric(f'chronos_schedule_set_aside_messages{{topic="{name}"}}') == 2
     for node in cluster.nodes:

@@ -79,6 +79,7 @@ def fill(cluster: Cluster, scale: float) -> dict[str, str]:
         "cancel": f"cancel?topic=reminders&{selected}",
         "schedules": "schedules?topic=reports",
         "schedule": "schedule?topic=reports&schedule-key=store-101",
+        "history": "history?topic=reports&schedule-key=store-101",
         "produce": f"produce?topic=reports&repeat={quote(RULES[0])}",
         "topics": "topics",
         "records": "topic?topic=orders",

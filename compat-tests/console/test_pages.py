@@ -196,7 +196,7 @@ def test_markup_stays_text(cluster: Cluster, browser: Browser, name: str) -> Non
     rows(cluster, "group", "seek", MARKUP, "-t", name, "--to", "earliest")
     first, schedule, group = {"partition": 0, "offset": 0}, {"schedule-key": MARKUP}, {"group": MARKUP}
     pages = [("topic", {}), ("topic", {"key": MARKUP}), ("topic", {"tab": "groups"}), ("record", first), ("produce", {**first, "source": "record"})]
-    pages += [("held", {}), ("held-record", {"partition": 0, "id": 1}), ("schedules", {}), ("schedule", schedule), ("pause", schedule)]
+    pages += [("held", {}), ("held-record", {"partition": 0, "id": 1}), ("schedules", {}), ("schedule", schedule), ("pause", schedule), ("history", schedule)]
     pages += [("topics", {"prefix": name}), ("groups", {}), ("group", group), ("delete-group", group), ("topic", {"topic": MARKUP}), ("held", {"topic": MARKUP})]
     with window(browser, cluster.nodes[0].http) as page:
         for path, query in pages:

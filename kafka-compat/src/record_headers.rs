@@ -20,16 +20,16 @@ use storage::{
 };
 
 pub use self::repeat::{ended_record, first_occurrence, with_state};
-pub use self::{applied::applied_id, set_aside::SET_ASIDE_DUE};
+pub use self::{
+    applied::applied_id,
+    set_aside::{RENAMED, SET_ASIDE_DUE},
+};
 use self::{
     names::Name,
     repeat::RepeatHeaders,
     values::{check_unit, number, shown, span, text, time, unquoted},
 };
-pub(crate) use self::{
-    names::may_be_chronos_header,
-    set_aside::{RENAMED, set_aside_headers},
-};
+pub(crate) use self::{names::may_be_chronos_header, set_aside::set_aside_headers};
 
 /// Headers that only the broker may write.
 const RESERVED: [&str; 6] = [

@@ -1,6 +1,7 @@
 //! The gRPC API: generated from `chronos/**/*.proto`, which say what everything means.
 
 pub mod codec;
+pub mod schedule_event;
 pub mod time;
 mod unary;
 

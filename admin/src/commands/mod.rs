@@ -70,7 +70,7 @@ pub use replay::{
     StreamArgs as ReplayStreamArgs,
 };
 pub use rpc::RpcArgs;
-pub use schedule::{Filter as ScheduleFilter, RecordChoice, ScheduleCommand};
+pub use schedule::{Filter as ScheduleFilter, ScheduleCommand};
 pub use top::TopArgs;
 pub use topic::{TopicChange, TopicCommand, TopicRestoreArgs};
 pub use txn::{AbortArgs, TxnCommand};

@@ -14,7 +14,7 @@ use super::{
 /// The due time of a record that is set aside: the start of the year 9999.
 pub const SET_ASIDE_DUE: DueTime = DueTime(253_370_764_800_000);
 /// The text before the names of its commands. They act neither here nor in a copy of the delivered record.
-pub(crate) const RENAMED: &[u8] = b"set-aside.";
+pub const RENAMED: &[u8] = b"set-aside.";
 
 /// Returns the headers of a record that is set aside for this reason. A valid message id stays, unless the record is a cancel: an operator can
 /// deliver it, and its id is often that of another record.

@@ -38,6 +38,15 @@ pub enum ScheduleCommand {
         #[command(flatten)]
         place: RecordOrKey,
     },
+    /// Show what has happened to the records of a schedule key, or to one record
+    History {
+        /// The records
+        #[command(flatten)]
+        place: RecordOrKey,
+        /// Show at most this many events, the last ones
+        #[arg(short = 'n', long, default_value_t = 100, value_parser = clap::value_parser!(i32).range(1..=1_000))]
+        limit: i32,
+    },
     /// Cancel held records by schedule id, by schedule key, or by a filter
     Cancel {
         /// The records
@@ -62,22 +71,12 @@ pub enum ScheduleCommand {
     /// Undo cancels, or copy the held records of another node; it can be repeated within chronos.dedup.window.ms
     Copy(CopyArgs),
     /// Change the delivery time of a held record
-    Reschedule {
-        /// The record
-        #[command(flatten)]
-        place: RecordChoice,
-        /// New delivery time: epoch milliseconds, RFC 3339 with offset, or +1h30m from now
-        #[arg(value_name = "TIME", allow_hyphen_values = true)]
-        to: When,
-        /// Refuse unless the record is due at this time
-        #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
-        expected: Option<When>,
-    },
+    Reschedule(Reschedule),
     /// Deliver a held record now
     Fire {
         /// The record
         #[command(flatten)]
-        place: RecordChoice,
+        place: RecordOrKey,
     },
     /// Create a recurring schedule, or replace the one with the same key
     #[command(alias = "create")]
@@ -154,6 +153,68 @@ impl RecordOrKey {
                 schedule_key: schedule_key.unwrap_or_default(),
             }),
         }
+    }
+}
+
+/// The options of `chronosctl schedule reschedule`.
+#[derive(Debug, Args)]
+#[command(
+    override_usage = "chronosctl schedule reschedule [OPTIONS] --topic <TOPIC> <ID|--schedule-key <KEY>> <TIME>"
+)]
+pub struct Reschedule {
+    /// The topic
+    #[arg(short, long)]
+    topic: String,
+    /// The partition; with an id, it is required if the topic has several
+    #[arg(short, long)]
+    partition: Option<i32>,
+    /// The schedule id: the offset that the producer got for the record
+    #[arg(value_parser = id_or_time, allow_hyphen_values = true)]
+    id: String,
+    /// New delivery time: epoch milliseconds, RFC 3339 with offset, or +1h30m from now
+    #[arg(
+        value_name = "TIME",
+        allow_hyphen_values = true,
+        required_unless_present = "schedule_key"
+    )]
+    to: Option<When>,
+    /// The schedule key, instead of an id
+    #[arg(short = 's', long, value_name = "KEY", conflicts_with = "to")]
+    schedule_key: Option<OsString>,
+    /// Refuse unless the record is due at this time
+    #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
+    pub(super) expected: Option<When>,
+}
+
+/// Checks the first word of `reschedule`. With a schedule key, that is the time.
+fn id_or_time(word: &str) -> Result<String, String> {
+    match word.parse::<When>() {
+        Ok(_) => Ok(word.to_owned()),
+        Err(why)
+            if word.starts_with(|first: char| first.is_ascii_digit() || "+-".contains(first)) =>
+        {
+            schedule_id(word)
+                .map(|_| word.to_owned())
+                .map_err(|_| why.to_string())
+        }
+        Err(_) => schedule_id(word).map(|_| word.to_owned()),
+    }
+}
+
+impl Reschedule {
+    /// Returns the record, and its new time.
+    pub(super) fn record_and_time(self) -> anyhow::Result<(RecordOrKey, When)> {
+        let (id, to) = match self.to {
+            Some(to) => (Some(schedule_id(&self.id).map_err(anyhow::Error::msg)?), to),
+            None => (None, self.id.parse()?),
+        };
+        let record = RecordOrKey {
+            topic: self.topic,
+            partition: self.partition,
+            id,
+            schedule_key: self.schedule_key,
+        };
+        Ok((record, to))
     }
 }
 

@@ -405,7 +405,7 @@ fn check_found(found: Vec<pb::Schedule>, key: &KeyChoice) -> anyhow::Result<Vec<
     };
     ensure!(
         !found.is_empty(),
-        "{topic} holds no record with the schedule key '{name}'{place}; chronosctl schedule list -t {topic} --recurring shows its schedules{hex}"
+        "{topic} holds no record with the schedule key '{name}'{place}; chronosctl schedule history shows what has happened to it, and schedule list -t {topic} --recurring shows the schedules{hex}"
     );
     Ok(found)
 }

@@ -1,6 +1,6 @@
 //! `chronosctl schedule copy`: undoes cancels, or copies the held records of another node.
 
-use std::{collections::HashSet, path::PathBuf, process::ExitCode};
+use std::{collections::HashSet, ffi::OsString, path::PathBuf, process::ExitCode};
 
 use anyhow::{Context, ensure};
 use clap::{ArgGroup, Args, builder::NonEmptyStringValueParser};
@@ -8,8 +8,11 @@ use output::Format;
 use proto::admin::v1 as pb;
 
 use super::{
+    Client,
+    args::KeyChoice,
     copies::{Copies, Overdue, SOURCE_FAILED},
     filter::Filter,
+    history,
     other_node::OtherNode,
     place::{self, schedule_id},
     progress::with_held_count,
@@ -31,6 +34,9 @@ pub struct CopyArgs {
     /// Undo the cancels of these schedule ids of one partition
     #[arg(group = "records", value_parser = schedule_id)]
     ids: Vec<i64>,
+    /// Undo the last cancel of this schedule key
+    #[arg(short = 's', long, group = "records", value_name = "KEY", conflicts_with_all = ["ids", "cancelled", "request"])]
+    schedule_key: Option<OsString>,
     /// Undo the cancels of this span: FROM..TO or FROM.., each epoch milliseconds, RFC 3339 with offset, or -10m from now
     #[arg(long, group = "records", value_name = "FROM..TO", allow_hyphen_values = true, value_parser = time_span)]
     cancelled: Option<(i64, Option<i64>)>,
@@ -81,8 +87,18 @@ pub(super) async fn run(
     target: &Target,
     channel: grpc::Channel,
     format: Format,
-    args: CopyArgs,
+    mut args: CopyArgs,
 ) -> anyhow::Result<ExitCode> {
+    if let Some(schedule_key) = args.schedule_key.take() {
+        let key = KeyChoice {
+            topic: args.filter.topic.clone(),
+            partition: args.filter.partition.clone(),
+            schedule_key,
+        };
+        let cancel = history::last_cancel(&mut Client::new(channel.clone()), &key).await?;
+        args.filter.partition = vec![cancel.partition];
+        args.ids = vec![cancel.schedule_id];
+    }
     let mut filter = args.filter.into_message();
     filter.partitions.sort_unstable();
     filter.partitions.dedup();

@@ -10,12 +10,12 @@ use super::{
     Client, Filter,
     progress::Progress,
     search::{Listed, search},
-    shown::{base64, decoded, relative, short},
+    shown::{base64, decoded, relative, short, text},
 };
 use crate::{
     commands::record_content::{ContentFilter, check_complete},
     grpc::{self, Channel},
-    record_headers::REPEAT,
+    record_headers::{REPEAT, SCHEDULE_KEY},
     time::millis,
 };
 
@@ -28,6 +28,11 @@ const RARE_MATCHES_MAX: usize = 50_000;
 struct Row {
     partition: i32,
     schedule_id: i64,
+    /// Tables have the column only if a record has a schedule key.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    schedule_key: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    schedule_key_base64: Option<String>,
     due: String,
     /// Milliseconds since the epoch, in JSON and YAML only.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -46,6 +51,11 @@ struct Row {
     /// Why the record is set aside.
     #[serde(skip_serializing_if = "Option::is_none")]
     set_aside: Option<String>,
+}
+
+fn schedule_key(message: &pb::ScheduledMessage) -> Option<&[u8]> {
+    let header = message.headers.iter().rfind(|it| it.key == SCHEDULE_KEY);
+    header?.value.as_deref()
 }
 
 /// Returns the first records that match, and whether there may be more.
@@ -128,6 +138,8 @@ pub(super) async fn run(
         .map(|message| Row {
             partition: message.partition,
             schedule_id: message.schedule_id,
+            schedule_key: schedule_key(&message).map(text),
+            schedule_key_base64: base64(format, schedule_key(&message)),
             due: output::local_time(millis(message.deliver_time.as_ref())),
             due_ms: (!format.is_for_people()).then(|| millis(message.deliver_time.as_ref())),
             due_in: relative(millis(message.deliver_time.as_ref())),
@@ -141,6 +153,11 @@ pub(super) async fn run(
             set_aside: Some(message.set_aside_reason.clone()).filter(|why| !why.is_empty()),
         })
         .collect();
+    if format.is_for_people() && rows.iter().any(|row| row.schedule_key.is_some()) {
+        for row in &mut rows {
+            row.schedule_key.get_or_insert_default();
+        }
+    }
     if format.is_for_people() && rows.iter().any(|row| row.set_aside.is_some()) {
         for row in &mut rows {
             // The first row decides which columns a table has.

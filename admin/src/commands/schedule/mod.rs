@@ -8,6 +8,7 @@ mod copies;
 mod copy;
 mod filter;
 mod get;
+mod history;
 mod list;
 mod other_node;
 mod place;
@@ -23,8 +24,8 @@ use std::{process::ExitCode, time::Duration};
 
 use output::Format;
 
-use self::{args::KeyChoice, by_key::Change, cancel::Records, client::Client};
-pub use self::{args::ScheduleCommand, filter::Filter, place::RecordChoice};
+use self::{args::KeyChoice, by_key::Change, cancel::Records, client::Client, place::RecordChoice};
+pub use self::{args::ScheduleCommand, filter::Filter};
 pub(super) use self::{
     copies::{Copies, Overdue},
     other_node::{OtherNode, WITHOUT_IDS},
@@ -44,7 +45,9 @@ pub(super) async fn run(
 ) -> anyhow::Result<ExitCode> {
     let timeout = match &command {
         ScheduleCommand::Watch { .. } => None,
-        ScheduleCommand::Stats { .. } | ScheduleCommand::Copy(_) => Some(BULK_TIMEOUT),
+        ScheduleCommand::Stats { .. }
+        | ScheduleCommand::History { .. }
+        | ScheduleCommand::Copy(_) => Some(BULK_TIMEOUT),
         ScheduleCommand::Cancel {
             ids,
             ids_from: None,
@@ -108,17 +111,11 @@ pub(super) async fn run(
             cancel::run(client, &channel, format, (filter, records), dry_run).await
         }
         ScheduleCommand::Copy(args) => Box::pin(copy::run(target, channel, format, args)).await,
-        ScheduleCommand::Reschedule {
-            place,
-            to,
-            expected,
-        } => {
-            let name = place.name(&channel).await?;
-            reschedule::run(client, format, name, to, expected).await
+        ScheduleCommand::History { place, limit } => {
+            history::run(client, &channel, format, (place.choice(), limit)).await
         }
-        ScheduleCommand::Fire { place } => {
-            reschedule::fire(client, format, place.name(&channel).await?).await
-        }
+        ScheduleCommand::Reschedule(args) => reschedule::run(client, &channel, format, args).await,
+        ScheduleCommand::Fire { place } => reschedule::fire(client, &channel, format, place).await,
         ScheduleCommand::Stats {
             topic,
             width,

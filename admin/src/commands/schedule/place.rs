@@ -1,7 +1,6 @@
 //! Finds the partition of a held record. Schedule ids are offsets, so the same id can exist in several partitions.
 
 use anyhow::bail;
-use clap::Args;
 use proto::admin::v1::{self as pb, topic_service_client::TopicServiceClient};
 use tonic::Code;
 
@@ -11,17 +10,12 @@ use crate::grpc::{self, Channel};
 /// The largest number of partitions that are searched for an id.
 const LOOKED_INTO_MAX: i32 = 256;
 
-/// The options that choose one held record.
-#[derive(Debug, Args)]
-pub struct RecordChoice {
-    /// The topic
-    #[arg(short, long)]
+/// A held record that is chosen by its schedule id.
+#[derive(Debug)]
+pub(super) struct RecordChoice {
     pub(super) topic: String,
-    /// The partition; required if the topic has several
-    #[arg(short, long)]
+    /// It is required if the topic has several.
     pub(super) partition: Option<i32>,
-    /// The schedule id: the offset that the producer got for the record
-    #[arg(value_parser = schedule_id)]
     pub(super) id: i64,
 }
 
@@ -37,16 +31,15 @@ pub(super) fn schedule_id(word: &str) -> Result<i64, String> {
 impl RecordChoice {
     /// Returns the record's resource name in the admin API.
     pub(super) async fn name(&self, channel: &Channel) -> anyhow::Result<String> {
-        let Self {
-            topic,
-            partition,
-            id,
-        } = self;
-        let partition = match partition {
-            Some(partition) => *partition,
-            None => only_partition(channel, topic, *id).await?,
-        };
-        Ok(name(topic, partition, *id))
+        Ok(name(&self.topic, self.partition(channel).await?, self.id))
+    }
+
+    /// Returns the record's partition.
+    pub(super) async fn partition(&self, channel: &Channel) -> anyhow::Result<i32> {
+        match self.partition {
+            Some(partition) => Ok(partition),
+            None => only_partition(channel, &self.topic, self.id).await,
+        }
     }
 }
 
@@ -66,7 +59,7 @@ pub(super) async fn only_partition(channel: &Channel, topic: &str, id: i64) -> a
             .await
         {
             Ok(_) => found.push(format!("-p {partition}")),
-            Err(status) if status.code() == Code::NotFound => {}
+            Err(status) if matches!(status.code(), Code::NotFound | Code::FailedPrecondition) => {}
             Err(status) => return Err(grpc::to_error(status)),
         }
     }

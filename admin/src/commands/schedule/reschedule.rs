@@ -1,15 +1,21 @@
 //! `chronosctl schedule reschedule|fire`: changes the due time of a held record.
 
-use std::process::ExitCode;
+use std::{os::unix::ffi::OsStringExt, process::ExitCode};
 
+use anyhow::bail;
+use bytes::Bytes;
 use output::Format;
 use proto::admin::v1 as pb;
 use serde::Serialize;
 
-use super::{Client, shown::relative};
+use super::{
+    Client,
+    args::{RecordOrKey, Reschedule},
+    shown::relative,
+};
 use crate::{
-    grpc,
-    time::{When, millis, timestamp},
+    grpc::{self, Channel},
+    time::{millis, timestamp},
 };
 
 #[derive(Serialize)]
@@ -19,50 +25,84 @@ struct Moved {
     due_in: String,
 }
 
+/// The fields by which a request chooses its record: the name, or else the key.
+#[derive(Default)]
+struct Chosen {
+    name: String,
+    topic: String,
+    schedule_key: Bytes,
+    partitions: Vec<i32>,
+}
+
+impl Chosen {
+    async fn of(record: RecordOrKey, channel: &Channel) -> anyhow::Result<Self> {
+        Ok(match record.choice() {
+            Ok(record) => Self {
+                name: record.name(channel).await?,
+                ..Self::default()
+            },
+            Err(key) if key.schedule_key.is_empty() => bail!("the schedule key is empty"),
+            Err(key) => Self {
+                name: String::new(),
+                topic: key.topic,
+                schedule_key: key.schedule_key.into_vec().into(),
+                partitions: key.partition,
+            },
+        })
+    }
+}
+
 pub(super) async fn run(
     mut client: Client,
+    channel: &Channel,
     format: Format,
-    name: String,
-    to: When,
-    expected: Option<When>,
+    args: Reschedule,
 ) -> anyhow::Result<ExitCode> {
+    let expected = args.expected;
+    let (record, to) = args.record_and_time()?;
+    let chosen = Chosen::of(record, channel).await?;
     let request = pb::RescheduleScheduledMessageRequest {
-        name: name.clone(),
+        name: chosen.name.clone(),
         deliver_time: Some(timestamp(to.ms())),
         expected_deliver_time: expected.map(|at| timestamp(at.ms())),
         request_id: String::new(),
+        topic: chosen.topic,
+        schedule_key: chosen.schedule_key,
+        partitions: chosen.partitions,
     };
-    let answer = client
-        .reschedule_scheduled_message(request)
-        .await
-        .map_err(grpc::to_error)?;
-    moved(format, name, answer.into_inner().deliver_time)
+    let answer = client.reschedule_scheduled_message(request).await;
+    let answer = answer.map_err(grpc::to_error)?.into_inner();
+    moved(format, (answer.name, chosen.name), answer.deliver_time)
 }
 
 pub(super) async fn fire(
     mut client: Client,
+    channel: &Channel,
     format: Format,
-    name: String,
+    record: RecordOrKey,
 ) -> anyhow::Result<ExitCode> {
+    let chosen = Chosen::of(record, channel).await?;
     let request = pb::DeliverScheduledMessageNowRequest {
-        name: name.clone(),
+        name: chosen.name.clone(),
         request_id: String::new(),
+        topic: chosen.topic,
+        schedule_key: chosen.schedule_key,
+        partitions: chosen.partitions,
     };
-    let answer = client
-        .deliver_scheduled_message_now(request)
-        .await
-        .map_err(grpc::to_error)?;
-    moved(format, name, answer.into_inner().deliver_time)
+    let answer = client.deliver_scheduled_message_now(request).await;
+    let answer = answer.map_err(grpc::to_error)?.into_inner();
+    moved(format, (answer.name, chosen.name), answer.deliver_time)
 }
 
+/// Prints the result. A node of release 0.3.0 returns no name, but it takes no key either.
 fn moved(
     format: Format,
-    name: String,
+    (returned, sent): (String, String),
     to: Option<prost_types::Timestamp>,
 ) -> anyhow::Result<ExitCode> {
     let due = millis(to.as_ref());
     let row = Moved {
-        name,
+        name: if sent.is_empty() { returned } else { sent },
         due: output::local_time(due),
         due_in: relative(due),
     };

@@ -90,7 +90,9 @@ admin/src/commands/schedule/cancel.rs: result records
 admin/src/commands/schedule/cancel.rs: matched cancelled dry_run
 admin/src/commands/schedule/copies.rs: copied duplicate key_changed overdue gone too_old invalid dry_run
 admin/src/commands/schedule/get.rs: name due due_ms due_in created key value headers key_base64? value_base64? headers_base64?
-admin/src/commands/schedule/list.rs: partition schedule_id due due_ms? due_in key value_bytes value key_base64? value_base64? recurring? set_aside?
+admin/src/commands/schedule/history.rs: time event partition schedule_id detail ..for_programs
+admin/src/commands/schedule/history.rs: time_ms due_ms offset missed request undecided schedule_key schedule_key_base64?
+admin/src/commands/schedule/list.rs: partition schedule_id schedule_key? schedule_key_base64? due due_ms? due_in key value_bytes value key_base64? value_base64? recurring? set_aside?
 admin/src/commands/schedule/reschedule.rs: name due due_in
 admin/src/commands/schedule/stats.rs: due_from due_before count
 admin/src/commands/schedule/watch.rs: time pending next_due next_due_in

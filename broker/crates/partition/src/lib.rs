@@ -13,6 +13,7 @@
 //! | [`registry`] | opens, closes and removes partitions |
 //! | [`produce`] | appends the batch of a producer |
 //! | [`held`], [`firing`] | know the held records of a partition; deliver them |
+//! | [`history`] | reads what has happened to the records of a schedule key |
 //! | [`copies`] | holds cancelled records again, and those of another topic |
 //! | [`message_ids`], [`dedup`] | the index of message ids; their use by a partition |
 //! | [`background`] | compaction, the search for damage, changes of time zones, and the writes to that index |
@@ -31,6 +32,7 @@ pub mod firing;
 mod header_faults;
 pub mod held;
 mod held_log;
+pub mod history;
 mod huge_pages;
 mod inbox_wait;
 mod leadership;

@@ -452,12 +452,20 @@ fn of_held_records(call: &Call, method: &str) -> Row {
         }
         "RescheduleScheduledMessage" => {
             changes(call, |r: &pb::RescheduleScheduledMessageRequest| {
-                held_record(Alter, &r.name)
+                if r.schedule_key.is_empty() {
+                    held_record(Alter, &r.name)
+                } else {
+                    Ok(topic(Alter, &r.topic))
+                }
             })
         }
         "DeliverScheduledMessageNow" => {
             changes(call, |r: &pb::DeliverScheduledMessageNowRequest| {
-                held_record(Alter, &r.name)
+                if r.schedule_key.is_empty() {
+                    held_record(Alter, &r.name)
+                } else {
+                    Ok(topic(Alter, &r.topic))
+                }
             })
         }
         "GetScheduleStats" => reads(call, |r: &pb::GetScheduleStatsRequest| {
@@ -466,6 +474,9 @@ fn of_held_records(call: &Call, method: &str) -> Row {
         "WatchSchedule" => streams(call, |r: &pb::WatchScheduleRequest| Ok(describe(&r.topic))),
         "UpsertSchedule" => changes_often(call, hide_schedule, |r: &pb::UpsertScheduleRequest| {
             Ok(topic(Write, &r.topic))
+        }),
+        "GetScheduleHistory" => reads(call, |r: &pb::GetScheduleHistoryRequest| {
+            Ok(topic(Read, &r.topic))
         }),
         "GetSchedule" => reads(call, |r: &pb::GetScheduleRequest| Ok(topic(Read, &r.topic))),
         "ListSchedules" => reads(call, |r: &pb::ListSchedulesRequest| {

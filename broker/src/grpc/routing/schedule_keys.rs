@@ -14,7 +14,11 @@ use super::{
 use crate::grpc::{
     data::Body,
     errors::is_not_leader,
-    schedule::{KeyPosition, placement},
+    names::parse_scheduled_message,
+    schedule::{
+        KeyPosition, history, placement,
+        record_name::{NamesRecord, only_name},
+    },
 };
 
 impl Cluster {
@@ -31,6 +35,51 @@ impl Cluster {
                 return response(stored);
             }
         }
+    }
+
+    /// Lets the leader of a held record respond. A request with a schedule key searches all partitions for the record first.
+    pub(super) async fn move_record<Q: NamesRecord>(&self, call: &Call) -> http::Response<Body> {
+        let mut request = call.decode::<Q>().unwrap_or_default();
+        let search = match request.take_search() {
+            Ok(Some(search)) => search,
+            Ok(None) => {
+                return self
+                    .relay_named(call, |it: &Q| it.clone().name().clone())
+                    .await;
+            }
+            Err(status) => return response::<Q::Response>(Err(status)),
+        };
+        let mut attempts = self.attempts();
+        loop {
+            let image = attempts.image();
+            let moved = self
+                .move_by_key(call.path(), &mut request, &search, &image)
+                .await;
+            if !moved.as_ref().is_err_and(is_not_leader) || !attempts.again().await {
+                return response(moved);
+            }
+        }
+    }
+
+    /// Searches only once, so that a repeated attempt does not move the next occurrence of a schedule.
+    async fn move_by_key<Q: NamesRecord>(
+        &self,
+        path: &str,
+        request: &mut Q,
+        search: &pb::GetScheduleRequest,
+        image: &Image,
+    ) -> Result<Q::Response, Status> {
+        if request.name().is_empty() {
+            let (service, _) = path.rsplit_once('/').unwrap_or_default();
+            let get = format!("{service}/GetSchedule");
+            let mut progress = Progress::default();
+            let found = self.merged(&get, search, image, &mut progress).await?;
+            *request.name() = only_name(found.schedules)?;
+        }
+        let (topic, partition, _) = parse_scheduled_message(request.name())?;
+        let leader = leader_of(image, topic, partition).filter(|id| *id >= 0);
+        self.ask(leader.unwrap_or(self.own_id()), path, request.clone())
+            .await
     }
 
     async fn upsert(
@@ -77,6 +126,25 @@ searches_key!(
     TriggerScheduleRequest => TriggerScheduleResponse,
     CancelScheduleRequest => CancelScheduleResponse
 );
+
+impl Divided for pb::GetScheduleHistoryRequest {
+    type Response = pb::GetScheduleHistoryResponse;
+
+    partitions_in!(request);
+
+    fn part(&self, partitions: &[i32], _others: &[i32]) -> Result<Self, Status> {
+        history::limit(self)?;
+        Ok(Self {
+            partitions: partitions.to_vec(),
+            ..self.clone()
+        })
+    }
+
+    fn merge(&self, parts: Vec<(Self, Self::Response)>, _: i32) -> Result<Self::Response, Status> {
+        let parts = parts.into_iter().map(|(_, part)| part);
+        Ok(history::merged(parts.collect(), history::limit(self)?))
+    }
+}
 
 impl Divided for pb::ListSchedulesRequest {
     type Response = pb::ListSchedulesResponse;

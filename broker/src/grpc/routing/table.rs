@@ -136,16 +136,8 @@ fn of_held_records(method: &str) -> Option<Route> {
         "GetScheduledMessage" => by!(relay_named, |r: &pb::GetScheduledMessageRequest| r
             .name
             .clone()),
-        "RescheduleScheduledMessage" => {
-            by!(relay_named, |r: &pb::RescheduleScheduledMessageRequest| r
-                .name
-                .clone())
-        }
-        "DeliverScheduledMessageNow" => {
-            by!(relay_named, |r: &pb::DeliverScheduledMessageNowRequest| r
-                .name
-                .clone())
-        }
+        "RescheduleScheduledMessage" => by!(move_record::<pb::RescheduleScheduledMessageRequest>),
+        "DeliverScheduledMessageNow" => by!(move_record::<pb::DeliverScheduledMessageNowRequest>),
         "CancelScheduledMessages" => by!(
             relay_to_leader,
             |r: pb::CancelScheduledMessagesRequest| (r.topic, r.partition)
@@ -164,6 +156,7 @@ fn of_held_records(method: &str) -> Option<Route> {
         "WatchSchedule" => by!(watch_schedule),
         "UpsertSchedule" => by!(upsert_schedule),
         "GetSchedule" => by!(divide::<pb::GetScheduleRequest>),
+        "GetScheduleHistory" => by!(divide::<pb::GetScheduleHistoryRequest>),
         "ListSchedules" => by!(divide::<pb::ListSchedulesRequest>),
         "PauseSchedule" => by!(divide::<pb::PauseScheduleRequest>),
         "ResumeSchedule" => by!(divide::<pb::ResumeScheduleRequest>),
@@ -246,7 +239,7 @@ impl Cluster {
     }
 
     /// Lets the leader of the partition with a held record respond. The request has the name of the record.
-    async fn relay_named<Q: Message + Default>(
+    pub(super) async fn relay_named<Q: Message + Default>(
         &self,
         call: &Call,
         name: fn(&Q) -> String,

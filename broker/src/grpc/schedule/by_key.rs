@@ -237,7 +237,7 @@ async fn confirm(partitions: &[Arc<Partition>]) -> Result<(), Status> {
 }
 
 /// Returns a schedule key as its topic stores it.
-fn stored_key(broker: &Broker, topic: &str, key: &Bytes) -> Result<Bytes, Status> {
+pub(super) fn stored_key(broker: &Broker, topic: &str, key: &Bytes) -> Result<Bytes, Status> {
     check_key(key)?;
     let image = broker.metadata.image();
     let rules = image.topics.get(topic).map(|topic| topic.header_rules());

@@ -5,10 +5,13 @@ mod by_key;
 mod copy;
 mod counts;
 mod filter;
+pub(super) mod history;
 mod key_pages;
 mod markers;
+mod move_to;
 mod page;
 pub(super) mod placement;
+pub(super) mod record_name;
 mod recurrence;
 mod search;
 
@@ -16,13 +19,13 @@ use std::{collections::HashMap, pin::Pin, sync::Arc};
 
 use data_plane::Broker;
 use futures::Stream;
-use kafka_compat::record_headers::{ChronosHeaders, DELIVER_BY};
+use kafka_compat::record_headers::DELIVER_BY;
 use partition::KeyChange;
 use partition::held::{
     HeldError,
-    change_request::{Change, ChangeRequest, Outcome},
+    change_request::{Change, Outcome},
     firing_order::Position,
-    read::{Held, HeldRecord},
+    read::Held,
 };
 use proto::admin::v1::{self as pb, schedule_service_server::ScheduleService};
 use storage::units::{DueTime, ScheduleId, TimestampMs};
@@ -47,8 +50,6 @@ use super::{
     pages,
 };
 
-/// A record may be rescheduled to at most this long before it was produced, since the clocks of client and node may differ.
-const CLOCK_SKEW_MAX_MS: i64 = 60_000;
 const CANCELS_MAX: usize = 100_000;
 /// How many pages with values are made at the same time.
 pub(super) const LARGE_PAGES_MAX: usize = 2;
@@ -65,6 +66,8 @@ pub(super) struct Service {
     kept_scan: copy::KeptScan,
     /// Limits the large steps of bulk cancels that run at the same time.
     bulk_cancels: Arc<Semaphore>,
+    /// Limits the histories that are read at the same time.
+    histories: Arc<Semaphore>,
 }
 
 impl Service {
@@ -74,6 +77,7 @@ impl Service {
             stopped,
             bulk_cancels: Arc::new(Semaphore::new(LARGE_PAGES_MAX)),
             copies: Arc::new(Semaphore::new(LARGE_PAGES_MAX)),
+            histories: Arc::new(Semaphore::new(LARGE_PAGES_MAX)),
             kept_scan: copy::KeptScan::default(),
             large_pages: Arc::new(Semaphore::new(LARGE_PAGES_MAX)),
         }
@@ -81,84 +85,6 @@ impl Service {
 
     fn now(&self) -> TimestampMs {
         self.broker.now()
-    }
-
-    async fn move_to(
-        &self,
-        name: &str,
-        mut change: Change,
-        expected: Option<DueTime>,
-        request_id: &str,
-    ) -> Result<(), Status> {
-        let request_id = checked_request_id(request_id)?.to_vec();
-        let (topic, index, id) = parse_scheduled_message(name)?;
-        let partition = lookup::partition(&self.broker, topic, index)?;
-        let now = self.now();
-        let max_delay = self.broker.config.get().schedule_max_delay_ms;
-        if let Change::MoveTo(due) = change
-            && due.0.saturating_sub(now.0) > max_delay
-        {
-            let why = format!(
-                "deliver_time is further ahead than schedule.max.delay.ms allows: {max_delay} ms"
-            );
-            return Err(status(Code::InvalidArgument, "TOO_FAR", why));
-        }
-        if let Change::MoveTo(due) = change {
-            let of = Arc::clone(&partition);
-            let held = blocking(move || of.held().find(id)).await?;
-            let headers = held
-                .as_ref()
-                .map(|held| ChronosHeaders::of(&held.record.headers));
-            if let Some(Ok(Some(deadline))) = headers.map(|headers| headers.deadline())
-                && deadline < due.0
-            {
-                let why = format!(
-                    "must not be after the record's {DELIVER_BY} ({deadline} ms), when it is dropped"
-                );
-                return Err(invalid("deliver_time", why));
-            }
-            // An occurrence that is due in the past would count as missed.
-            if due.0 < now.0 && held.as_ref().is_some_and(HeldRecord::repeats) {
-                change = Change::Now(DueTime(now.0));
-            }
-            let created = held.map_or(i64::MIN, |held| held.created.0);
-            if (due.0.saturating_add(CLOCK_SKEW_MAX_MS)..=now.0).contains(&created) {
-                let why = format!(
-                    "must not be before the record was produced ({created} ms); to deliver it at once, call DeliverScheduledMessageNow, or run chronosctl schedule fire"
-                );
-                return Err(invalid("deliver_time", why));
-            }
-        }
-        let fire = self.broker.fire.clone();
-        // A task of its own notifies the fire loop of the appended change even if the client goes away.
-        let moved = tokio::spawn(async move {
-            let request = ChangeRequest {
-                change,
-                expected,
-                request_id: &request_id,
-            };
-            let moved = partition.reschedule(id, request, now).await;
-            fire.watch(&partition);
-            moved
-        });
-        let moved = moved
-            .await
-            .map_err(|_stopping| held_status(&HeldError::Closed))?;
-        match moved.map_err(|e| held_status(&e))? {
-            Outcome::Done => Ok(()),
-            Outcome::AlreadyFired(offset) => Err(already_delivered(name, offset.0)),
-            Outcome::NotFound => Err(not_found(name)),
-            Outcome::DueDiffers(due) => {
-                let why = format!("{name} has another delivery time: {} ms", due.0);
-                let metadata = HashMap::from([("deliver_time_ms".to_owned(), due.0.to_string())]);
-                Err(errors::with(
-                    Code::Aborted,
-                    "DELIVER_TIME_DIFFERS",
-                    why,
-                    metadata,
-                ))
-            }
-        }
     }
 }
 
@@ -282,7 +208,7 @@ impl ScheduleService for Service {
         &self,
         request: Request<pb::RescheduleScheduledMessageRequest>,
     ) -> Result<Response<pb::RescheduleScheduledMessageResponse>, Status> {
-        let request = request.into_inner();
+        let request = self.with_name(request.into_inner()).await?;
         let to = request.deliver_time.as_ref();
         let to = to.ok_or_else(|| invalid("deliver_time", "this field is required"))?;
         let due = DueTime(to_wall_ms("deliver_time", to)?);
@@ -293,6 +219,7 @@ impl ScheduleService for Service {
             .await?;
         Ok(Response::new(pb::RescheduleScheduledMessageResponse {
             deliver_time: Some(timestamp(due.0)),
+            name: request.name,
         }))
     }
 
@@ -300,12 +227,13 @@ impl ScheduleService for Service {
         &self,
         request: Request<pb::DeliverScheduledMessageNowRequest>,
     ) -> Result<Response<pb::DeliverScheduledMessageNowResponse>, Status> {
-        let request = request.into_inner();
+        let request = self.with_name(request.into_inner()).await?;
         let due = DueTime(self.now().0);
         self.move_to(&request.name, Change::Now(due), None, &request.request_id)
             .await?;
         Ok(Response::new(pb::DeliverScheduledMessageNowResponse {
             deliver_time: Some(timestamp(due.0)),
+            name: request.name,
         }))
     }
 
@@ -380,6 +308,15 @@ impl ScheduleService for Service {
     ) -> Result<Response<pb::GetScheduleResponse>, Status> {
         let schedules = by_key::get(&self.broker, request.into_inner()).await?;
         Ok(Response::new(pb::GetScheduleResponse { schedules }))
+    }
+
+    async fn get_schedule_history(
+        &self,
+        request: Request<pb::GetScheduleHistoryRequest>,
+    ) -> Result<Response<pb::GetScheduleHistoryResponse>, Status> {
+        let turn = Arc::clone(&self.histories).acquire_owned().await.ok();
+        let history = history::respond(&self.broker, request.into_inner(), turn).await?;
+        Ok(Response::new(history))
     }
 
     async fn list_schedules(

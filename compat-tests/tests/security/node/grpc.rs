@@ -43,7 +43,7 @@ const ROWS: &[(&[&str], &str)] = &[
     ),
     (
         &["read --topic secret"],
-        "CheckMessageIds LookupMessageId StreamReplay EstimateReplay ListScheduledMessages SearchScheduledMessages GetScheduledMessage GetSchedule ListSchedules",
+        "CheckMessageIds LookupMessageId StreamReplay EstimateReplay ListScheduledMessages SearchScheduledMessages GetScheduledMessage GetSchedule GetScheduleHistory ListSchedules",
     ),
     (
         &["write --topic secret"],

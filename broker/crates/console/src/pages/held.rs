@@ -113,6 +113,7 @@ pub(super) async fn page(visit: &Visit) -> Result<Page> {
         body,
     );
     let buttons = html! {
+        a.button href=(Link::to("history").with("topic", &topic)) { "History of a key" }
         (parts::action(visit, "", "Undo cancels", Link::to("undo-cancels").with("topic", &topic).with("since", "-10m")))
         (parts::action(visit, "primary", "Produce for later", produce))
     };

@@ -4,7 +4,7 @@ use maud::{Markup, html};
 use proto::{admin::v1 as pb, time::millis};
 use tokio::time::Instant;
 
-use super::held_record;
+use super::{held_record, schedules};
 use crate::{
     Result, Visit,
     browse::SEARCH_TIMEOUT,
@@ -117,20 +117,31 @@ pub(super) fn nothing(visit: &Visit, filter: &pb::ScheduleFilter) -> Markup {
 }
 
 fn record_table(visit: &Visit, records: &[pb::ScheduledMessage]) -> Markup {
+    let has_keys = records
+        .iter()
+        .any(|it| held_record::schedule_key(it).is_some());
     let rows = html! {
         @for record in records { tr {
             td.nowrap { (choice::checkbox(visit, position(record))) a href=(held_record::link(record)) { (record.partition) ":" (record.schedule_id) } }
+            @if has_keys { td.cut.key { @if let Some(key) = held_record::schedule_key(record) {
+                a href=(schedules::address("history", &record.topic, key)) { (preview(Some(key))) }
+            } } }
             td.nowrap { (due(visit, record)) @if held_record::repeats(record) { " " (badge(Tone::Plain, "repeats")) } }
             td.cut.key { (preview(record.key.as_deref())) }
             td.cut { @if record.value.is_some() || record.value_bytes == 0 { (preview(record.value.as_deref())) } @else { "…" } }
             td.number { (bytes(record.value_bytes)) }
         } }
     };
-    table(
-        "Table of held records",
-        &["Schedule id", "Due", "Key", "Value", "#Size"],
-        &rows,
-    )
+    let mut columns = vec![
+        "Schedule id",
+        "Schedule key",
+        "Due",
+        "Key",
+        "Value",
+        "#Size",
+    ];
+    columns.retain(|column| has_keys || *column != "Schedule key");
+    table("Table of held records", &columns, &rows)
 }
 
 pub(super) fn due(visit: &Visit, record: &pb::ScheduledMessage) -> Markup {

@@ -48,6 +48,10 @@ fn header<'a>(record: &'a pb::ScheduledMessage, name: &str) -> Option<&'a [u8]> 
         .as_deref()
 }
 
+pub(super) fn schedule_key(record: &pb::ScheduledMessage) -> Option<&[u8]> {
+    header(record, SCHEDULE_KEY)
+}
+
 pub(crate) fn repeats(record: &pb::ScheduledMessage) -> bool {
     header(record, REPEAT_STATE).is_some()
 }
@@ -86,10 +90,11 @@ pub(super) async fn page(visit: &Visit) -> Result<Page> {
         }
         Err(status) => {
             let undo = html! { @if status.code() == Code::NotFound { (parts::action(visit, "", "Undo the cancel", to("undo"))) } };
-            (ending(&topic, partition, status)?, html! {}, undo)
+            (ending(&topic, partition, id, status)?, html! {}, undo)
         }
     };
-    let body = html! { (card("state", "History", &html! {}, Ok(state))) (content) };
+    let all_events = html! { a.button.small href=(to("history")) { "All events" } };
+    let body = html! { (card("state", "History", &all_events, Ok(state))) (content) };
     let page = Page::new(
         Section::Held,
         &format!("Held record {partition}:{id}"),
@@ -123,8 +128,8 @@ fn history(visit: &Visit, held: &pb::ScheduledMessage) -> Markup {
             }
             ol {
                 li { strong { "Produced" } (times.show_relative(millis(held.create_time.as_ref()))) }
-                @if let Some(key) = header(held, SCHEDULE_KEY).filter(|_| repeats(held)) {
-                    li { strong { "Occurrence of" } a href=(schedules::address("schedule", &held.topic, key)) { (preview(Some(key))) } }
+                @if let Some(key) = schedule_key(held) {
+                    li { strong { @if repeats(held) { "Occurrence of" } @else { "Schedule key" } } a href=(schedules::address("schedule", &held.topic, key)) { (preview(Some(key))) } }
                 }
                 @if let Some(delay) = header(held, DELIVER_AFTER) { li { strong { "Delay asked for" } (preview(Some(delay))) } }
                 @if let Some(first) = moved_from { li { strong { "Moved from" } (times.show(first)) } }
@@ -137,7 +142,7 @@ fn history(visit: &Visit, held: &pb::ScheduledMessage) -> Markup {
 }
 
 /// Says what became of a record that is not held.
-fn ending(topic: &str, partition: i32, status: Status) -> Result<Markup> {
+fn ending(topic: &str, partition: i32, id: i64, status: Status) -> Result<Markup> {
     let info = status.get_details_error_info();
     let reason = info.as_ref().map_or("", |info| info.reason.as_str());
     let offset = info
@@ -160,7 +165,7 @@ fn ending(topic: &str, partition: i32, status: Status) -> Result<Markup> {
         (_, "NOT_FOUND", _) => (
             Tone::Plain,
             "Not held",
-            html! { "The record was cancelled or replaced, was never held, is in an open transaction, or is gone from the log." },
+            html! { "The record was cancelled or replaced, was never held, or is gone from the log. " a href=(address("history", topic, partition, id)) { "See what has happened." } },
         ),
         _ => return Err(status.into()),
     };

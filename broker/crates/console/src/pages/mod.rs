@@ -9,6 +9,7 @@ mod groups;
 mod held;
 mod held_list;
 pub(crate) mod held_record;
+mod history;
 mod jobs;
 mod overview;
 pub(crate) mod record;
@@ -27,6 +28,7 @@ pub(crate) async fn render(visit: &Visit) -> Result<Page> {
         "" => overview::page(visit).boxed(),
         "held" => held::page(visit).boxed(),
         "held-record" => held_record::page(visit).boxed(),
+        "history" => history::page(visit).boxed(),
         "schedules" => schedules::list(visit).boxed(),
         "schedule" => schedules::one(visit).boxed(),
         "topics" => topics::page(visit).boxed(),

@@ -55,7 +55,7 @@ pub(crate) async fn find(visit: &Visit) -> Result<Vec<pb::Schedule>> {
         .schedules;
     if found.is_empty() {
         return Err(Error::not_found(
-            "the topic has no schedule with this key; it may have ended",
+            "the topic has no schedule with this key; it may have ended, which \"History of a key\" on the page of held records shows",
         ));
     }
     Ok(found)
@@ -289,7 +289,7 @@ pub(super) async fn one(visit: &Visit) -> Result<Page> {
         .with("topic", &held.topic)
         .with_number("partition", held.partition)
         .with("header", header);
-    let occurrence = html! { a.button.small href=(past) { "Past runs" } a.button.small href=(held_record::link(&held)) { "Held occurrence" } };
+    let occurrence = html! { a.button.small href=(address("history", &held.topic, &schedule.schedule_key)) { "History" } a.button.small href=(past) { "Past runs" } a.button.small href=(held_record::link(&held)) { "Held occurrence" } };
     let title = if schedule.paused {
         "Next times after a resume"
     } else {

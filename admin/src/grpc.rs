@@ -181,6 +181,12 @@ pub fn is_lost(status: &Status) -> bool {
     }
 }
 
+/// Returns whether a call has failed because it would have had to wait longer for the end of a transaction.
+pub fn is_undecided(status: &Status) -> bool {
+    let details = status.get_error_details();
+    (details.error_info()).is_some_and(|info| info.reason == "TRANSACTION_UNDECIDED")
+}
+
 /// An error of the node.
 #[derive(Debug, thiserror::Error)]
 #[error("{message} ({code:?}, {reason})")]

@@ -5,11 +5,12 @@ from __future__ import annotations
 import shutil
 from pathlib import Path
 
-from confluent_kafka import Producer
+import pytest
+from confluent_kafka import KafkaException, Producer
 
 from harness.clients import create_topic, producer
 from harness.cluster import Cluster
-from harness.commands import records, rows
+from harness.commands import records, refusal, rows
 from harness.fixtures import node_of_fixture
 from harness.node import Node
 from harness.waiting import WAIT_S, wait_until
@@ -71,7 +72,7 @@ def test_an_open_transaction_delays_only_its_own_keys(cluster: Cluster, name: st
     client = transactional(cluster.bootstrap, name)
     (named,) = offsets(cluster.bootstrap, name, ("named", {KEY: "k", AFTER: "1h"}))
     begin(client, name, ("replacing", {KEY: "k", AFTER: "1h"}))
-    rows(cluster, "schedule", "fire", "-t", name, named)
+    assert "an open transaction of producer" in cluster.nodes[0].ctl("schedule", "fire", "-t", name, str(named)).stderr
     later = producer(cluster.bootstrap)
     later.produce(name, "", headers={KEY: "k", CANCEL: "key"})
     offsets(cluster.bootstrap, name, ("other", {KEY: "other", AFTER: "300ms"}))
@@ -81,6 +82,19 @@ def test_an_open_transaction_delays_only_its_own_keys(cluster: Cluster, name: st
     client.commit_transaction(WAIT_S)
     assert not later.flush(WAIT_S)
     assert not held(cluster, name) and len(records(cluster, name)) == 1
+
+
+def test_an_operator_ends_a_transaction_and_its_record_is_delivered(cluster: Cluster, name: str) -> None:
+    create_topic(cluster.bootstrap, name)
+    offsets(cluster.bootstrap, name, ("named", {KEY: "k", AFTER: "1h"}))
+    client = transactional(cluster.bootstrap, name)
+    begin(client, name, ("", {KEY: "k", CANCEL: "key"}))
+    rows(cluster, "schedule", "fire", "-t", name, "-s", "k")
+    assert rows(cluster, "txn", "terminate", name)[0]["fenced"]
+    assert wait_until("the record is delivered", lambda: records(cluster, name), WAIT_S)[0].value() == b"named"
+    with pytest.raises(KafkaException):
+        client.commit_transaction(WAIT_S)
+    assert "has no open transaction" in refusal(cluster, "txn", "terminate", name)
 
 
 def test_an_undo_returns_what_a_commit_has_cancelled(cluster: Cluster, name: str) -> None:

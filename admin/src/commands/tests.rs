@@ -39,6 +39,7 @@ dlq purge | topic redriven yes | | t
 work | topic group jobs count timeout end-on-lost-lock skip-expired command | | t --group g -- true
 txn list | state older-than | |
 txn describe | ids | | x
+txn terminate | id | | x
 txn abort | topic partition start-offset producer-id producer-epoch coordinator-epoch | producer-id+start-offset | -t t -p 0 --start-offset 1
 txn find-hanging | topic partition max-transaction-timeout | | -t t
 dedup check | topic named partition | | t 1
@@ -76,10 +77,10 @@ kubernetes check | stateful_set wait | | -
 kubernetes label | machine label | | -
 schedule list | topic partition after before key header recurring set-aside limit held-twice contains field | after+set-aside before+set-aside contains+held-twice field+held-twice held-twice+set-aside recurring+set-aside | -t t
 schedule get | topic partition id schedule-key | id+schedule-key | -t t 1
+schedule history | topic partition id schedule-key limit | id+schedule-key | -t t 1
 schedule cancel | topic partition after before key header recurring set-aside ids ids-from schedule-key dry-run all | after+ids after+ids-from after+schedule-key after+set-aside all+ids all+ids-from all+schedule-key before+ids before+ids-from before+schedule-key before+set-aside header+ids header+ids-from header+schedule-key ids+ids-from ids+key ids+recurring ids+schedule-key ids+set-aside ids-from+key ids-from+recurring ids-from+schedule-key ids-from+set-aside key+schedule-key recurring+schedule-key recurring+set-aside schedule-key+set-aside | -t t 1
 schedule copy | topic partition after before key header set-aside ids schedule-key cancelled request source source-config overdue dry-run recurring | after+set-aside before+set-aside cancelled+schedule-key ids+schedule-key recurring+set-aside request+schedule-key | -t t 1
 schedule reschedule | topic partition id to schedule-key expected | schedule-key+to | -t t 1 +1h
-schedule history | topic partition id schedule-key limit | id+schedule-key | -t t 1
 schedule fire | topic partition id schedule-key | id+schedule-key | -t t 1
 schedule upsert | topic schedule-key zone until count jitter missed start value key header repeat | | -t t -s k --repeat @daily -v v
 schedule pause | topic partition schedule-key | | -t t -s k

@@ -152,6 +152,8 @@ pub fn problems(broker: &Broker) -> Vec<Problem> {
             let name = format!("{}-{}", partition.topic, partition.key.index);
             let cause = if partition.inbox_wait().deliverable_up_to().0 < now_ms.0 - late_ms {
                 ", and waits until the pull job has read its inbox; see chronosctl pull status"
+            } else if partition.held().lock().has_due_named() {
+                ", and an open transaction cancels or replaces a due record; see chronosctl txn list"
             } else {
                 ""
             };

@@ -7,12 +7,12 @@ use common::effect::Effect;
 use output::Format;
 use proto::admin::v1 as pb;
 use serde::Serialize;
-use tonic::Code;
+use tonic::{Code, Status};
 
 use super::{
     Client,
     args::{KeyChoice, Next, Upsert},
-    get::Full,
+    get::{Full, warn_of_transaction},
     shown::{base64, relative, text},
 };
 use crate::{
@@ -230,7 +230,8 @@ pub(super) async fn change(
             .map(|answer| answer.into_inner().schedules),
         Change::Cancel { dry_run: true } => Ok(find(&mut client, &key, 1).await?),
     };
-    let before = before.map_err(|status| match (change, grpc::is_lost(&status)) {
+    let may_have_acted = |status: &Status| grpc::is_lost(status) && !grpc::is_undecided(status);
+    let before = before.map_err(|status| match (change, may_have_acted(&status)) {
         (Change::Trigger, true) => grpc::to_error(status)
             .context("the copy may have been delivered; look at the topic before you try again"),
         (_, true) => {
@@ -283,6 +284,9 @@ pub(super) async fn get(
             record: Full::new(format, schedule.message.clone().unwrap_or_default()),
         };
         output::fields(format, &details)?;
+        if let Some(held) = &schedule.message {
+            warn_of_transaction(&mut client, &held.name).await;
+        }
     }
     Ok(ExitCode::SUCCESS)
 }

@@ -66,10 +66,27 @@ pub(super) async fn run(
         .await
         .map_err(grpc::to_error)?;
     let answer = answer.into_inner();
-    if answer.undecided {
-        output::warn("the transaction of this record has not ended yet; an abort drops the record");
-    }
+    warn_if_undecided(&answer);
     let message = answer.message.context("the node returned no record")?;
     output::fields(format, &Full::new(format, message))?;
     Ok(ExitCode::SUCCESS)
+}
+
+/// Warns if a held record waits for the end of a transaction. The command has succeeded, so a failure of this call is ignored.
+pub(super) async fn warn_of_transaction(client: &mut Client, name: &str) {
+    let request = pb::GetScheduledMessageRequest { name: name.into() };
+    if let Ok(answer) = client.get_scheduled_message(request).await {
+        warn_if_undecided(answer.get_ref());
+    }
+}
+
+fn warn_if_undecided(answer: &pb::GetScheduledMessageResponse) {
+    if answer.undecided {
+        output::warn("the transaction of this record has not ended yet; an abort drops the record");
+    }
+    if let Some(producer_id) = answer.cancelling_producer_id {
+        output::warn(&format!(
+            "an open transaction of producer {producer_id} cancels or replaces this record, so it is delivered only after an abort; see chronosctl txn list and txn terminate"
+        ));
+    }
 }

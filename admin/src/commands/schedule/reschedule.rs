@@ -11,6 +11,7 @@ use serde::Serialize;
 use super::{
     Client,
     args::{RecordOrKey, Reschedule},
+    get::warn_of_transaction,
     shown::relative,
 };
 use crate::{
@@ -72,7 +73,13 @@ pub(super) async fn run(
     };
     let answer = client.reschedule_scheduled_message(request).await;
     let answer = answer.map_err(grpc::to_error)?.into_inner();
-    moved(format, (answer.name, chosen.name), answer.deliver_time)
+    moved(
+        client,
+        format,
+        (answer.name, chosen.name),
+        answer.deliver_time,
+    )
+    .await
 }
 
 pub(super) async fn fire(
@@ -91,11 +98,18 @@ pub(super) async fn fire(
     };
     let answer = client.deliver_scheduled_message_now(request).await;
     let answer = answer.map_err(grpc::to_error)?.into_inner();
-    moved(format, (answer.name, chosen.name), answer.deliver_time)
+    moved(
+        client,
+        format,
+        (answer.name, chosen.name),
+        answer.deliver_time,
+    )
+    .await
 }
 
 /// Prints the result. A node of release 0.3.0 returns no name, but it takes no key either.
-fn moved(
+async fn moved(
+    mut client: Client,
     format: Format,
     (returned, sent): (String, String),
     to: Option<prost_types::Timestamp>,
@@ -106,6 +120,7 @@ fn moved(
         due: output::local_time(due),
         due_in: relative(due),
     };
-    output::rows(format, &[row])?;
+    output::rows(format, std::slice::from_ref(&row))?;
+    warn_of_transaction(&mut client, &row.name).await;
     Ok(ExitCode::SUCCESS)
 }

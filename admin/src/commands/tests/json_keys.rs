@@ -108,6 +108,7 @@ admin/src/commands/txn/abort.rs: topic partition producer_id producer_epoch coor
 admin/src/commands/txn/describe.rs: transactional_id coordinator producer_id producer_epoch state timeout_ms started started_ms open_for partitions
 admin/src/commands/txn/find_hanging.rs: topic partition producer_id producer_epoch coordinator_epoch start_offset last_written last_written_ms silent_for
 admin/src/commands/txn/list.rs: transactional_id coordinator producer_id state
+admin/src/commands/txn/terminate.rs: transactional_id producer_id fenced
 admin/src/commands/user.rs: user mechanisms
 admin/src/commands/version.rs: program version commit rustc profile data_format kafka
 admin/src/pull/state.rs: cluster_id inbox_id topic_id job_created_ms start dead_letters goes_back drops_before drops_below delivers_before? partitions redriven_below? redriven_since? redrive? outcome?

@@ -12,7 +12,7 @@ use kafka_protocol::messages::{
 use output::Format;
 use serde::Serialize;
 
-use super::{args::AbortArgs, producers};
+use super::{args::AbortArgs, find_hanging::hanging, producers};
 use crate::wire::{self, Cluster, Code, TopicPartition};
 
 #[derive(Serialize)]
@@ -74,16 +74,29 @@ pub(super) async fn run(
 /// Returns the owner of the open transaction that began at an offset.
 async fn owner(cluster: &mut Cluster, place: &TopicPartition, start: i64) -> anyhow::Result<Owner> {
     let producers = producers::of(cluster, &BTreeSet::from([place.clone()])).await?;
-    let found = producers.iter().find(|p| p.start_offset == Some(start));
+    let found = producers
+        .into_iter()
+        .find(|p| p.start_offset == Some(start));
     let Some(found) = found else {
         bail!("no open transaction of {place} began at offset {start}");
     };
-    Ok(Owner {
+    let owner = Owner {
         producer_id: found.id,
         producer_epoch: i16::try_from(found.epoch)?,
         // -1 means that no coordinator has written a marker for this producer. Any coordinator accepts 0.
         coordinator_epoch: found.coordinator_epoch.max(0),
-    })
+    };
+    // A user may lack the permission to list transactions.
+    if hanging(cluster, vec![found])
+        .await
+        .is_ok_and(|it| it.is_empty())
+    {
+        output::warn(&format!(
+            "the transaction does not hang, so its producer can still commit its other partitions; to prevent that, run chronosctl txn terminate for the id that txn list shows with producer {}",
+            owner.producer_id
+        ));
+    }
+    Ok(owner)
 }
 
 async fn write_marker(

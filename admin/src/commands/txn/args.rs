@@ -24,7 +24,13 @@ pub enum TxnCommand {
         #[arg(required = true, value_name = "TXN_ID")]
         ids: Vec<String>,
     },
-    /// Abort a hanging transaction in one partition: write the abort marker that its coordinator did not write
+    /// Abort the open transaction of a transactional id in all its partitions, and fence its producer
+    Terminate {
+        /// The transactional id
+        #[arg(value_name = "TXN_ID")]
+        id: String,
+    },
+    /// Abort a transaction that find-hanging shows, in one partition. For any other transaction use terminate, since this would tear it
     Abort(AbortArgs),
     /// Find open transactions that no coordinator will end
     FindHanging {

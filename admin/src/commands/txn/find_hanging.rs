@@ -85,7 +85,10 @@ async fn places(
 }
 
 /// Returns the open transactions whose partition is in no transaction of a coordinator.
-async fn hanging(cluster: &mut Cluster, open: Vec<Producer>) -> anyhow::Result<Vec<Producer>> {
+pub(super) async fn hanging(
+    cluster: &mut Cluster,
+    open: Vec<Producer>,
+) -> anyhow::Result<Vec<Producer>> {
     if open.is_empty() {
         return Ok(open);
     }

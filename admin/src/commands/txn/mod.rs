@@ -1,4 +1,4 @@
-//! `chronosctl txn list|describe|abort|find-hanging`: transactions of any Kafka broker, over Kafka's own protocol.
+//! `chronosctl txn list|describe|terminate|abort|find-hanging`: transactions of any Kafka broker, over Kafka's own protocol.
 
 mod abort;
 mod args;
@@ -7,6 +7,7 @@ mod find_hanging;
 mod list;
 mod producers;
 mod states;
+mod terminate;
 
 use std::process::ExitCode;
 
@@ -27,6 +28,7 @@ pub(super) async fn run(
             list::run(&mut cluster, format, &state, older_than).await
         }
         TxnCommand::Describe { ids } => describe::run(&mut cluster, format, &ids).await,
+        TxnCommand::Terminate { id } => terminate::run(&mut cluster, format, &id).await,
         TxnCommand::Abort(args) => abort::run(&mut cluster, format, &args).await,
         TxnCommand::FindHanging {
             topic,

@@ -151,10 +151,15 @@ impl ScheduleService for Service {
         }
         let of = Arc::clone(&partition);
         match blocking(move || of.held().get(id)).await? {
-            Held::Pending(held) => Ok(Response::new(pb::GetScheduledMessageResponse {
-                undecided: partition.held().lock().is_undecided(held.id),
-                message: Some(message(topic, index, &held, true)),
-            })),
+            Held::Pending(held) => {
+                let message = Some(message(topic, index, &held, true));
+                let state = partition.held().lock();
+                Ok(Response::new(pb::GetScheduledMessageResponse {
+                    undecided: state.is_undecided(held.id),
+                    cancelling_producer_id: state.naming_producer(held.id, held.schedule_key()),
+                    message,
+                }))
+            }
             Held::Fired(offset) => Err(already_delivered(&name, offset.0)),
             Held::Expired => {
                 let why =
@@ -411,6 +416,8 @@ fn already_delivered(name: &str, offset: i64) -> Status {
 }
 
 fn not_found(name: &str) -> Status {
-    let why = format!("{name} is not held: it was cancelled, never held, or removed from the log");
+    let why = format!(
+        "{name} is not held: it was cancelled, never held, or removed from the log; chronosctl schedule history shows which"
+    );
     status(Code::NotFound, "NOT_FOUND", why)
 }

@@ -380,6 +380,25 @@ impl HeldState {
         self.commands.names(id)
     }
 
+    /// Returns a producer whose commit would drop a record, which has this schedule key.
+    pub fn naming_producer(&self, id: ScheduleId, key: Option<&Bytes>) -> Option<i64> {
+        let by_key = key.cloned().map(CancelTarget::Key);
+        [CancelTarget::Id(id)]
+            .iter()
+            .chain(&by_key)
+            .find_map(|target| {
+                let mut commands = self.commands.for_target(target);
+                let naming =
+                    commands.find(|(_, it)| it.named.is_some_and(|(named, _)| named == id));
+                naming.map(|(producer_id, _)| producer_id)
+            })
+    }
+
+    /// Returns whether a due record waits for the end of a transaction that cancels or replaces it.
+    pub fn has_due_named(&self) -> bool {
+        self.stalled.keys().any(|id| self.is_named(*id))
+    }
+
     /// Returns whether a transaction has an undecided command for this schedule key.
     pub(super) fn is_key_undecided(&self, key: &Bytes) -> bool {
         let target = CancelTarget::Key(key.clone());

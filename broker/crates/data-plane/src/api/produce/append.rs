@@ -286,7 +286,13 @@ fn refused_by(partition: &Partition, index: i32, error: ProduceError) -> Outcome
             outcome.answer.error_message = Some(StrBytes::from_string(why));
             outcome
         }
-        ProduceError::Undecided => Outcome::error(index, Kafka::RequestTimedOut),
+        ProduceError::Undecided => {
+            let mut outcome = Outcome::error(index, Kafka::RequestTimedOut);
+            outcome.answer.error_message = Some(StrBytes::from_static_str(
+                "an open transaction has one of the message ids or schedule keys; see chronosctl txn list",
+            ));
+            outcome
+        }
         ProduceError::TooManyIds => Outcome::error(index, Kafka::KafkaStorageError),
     }
 }

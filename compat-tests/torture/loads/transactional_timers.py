@@ -24,7 +24,7 @@ from ..load import COMPACTED, Load, Sent
 from .timers import CANCEL, DELAYS_MS, DELIVERED_S, IN_TIME_S, KEY, PARTITIONS
 
 KEYS, SENDERS, TIMEOUT_MS = 150, 2, 10_000
-SCHEDULE = "schedule"
+SCHEDULES = ("schedule a", "schedule b", "schedule c")
 # The weight of each end of a transaction.
 ENDS = {"commit": 7, "abort": 2, "fence": 1}
 
@@ -123,11 +123,11 @@ class TransactionalTimers(Load):
         for _ in range(rng.randint(1, 3)):
             for _ in range(rng.randint(1, 4)):
                 self.send_command(p, rng, witness)
+            schedule = rng.choice(SCHEDULES)
+            self.produce(p, schedule, 0, {KEY: schedule, "chronos-repeat": "@every 1s"})
             p.flush(5)
             # Timers become due, and other producers meet the keys, while the transaction is open.
             self.stop.wait(rng.choice([0, 0, 0.1, 1]))
-        if rng.random() < 0.3:
-            self.produce(p, SCHEDULE, 0, {KEY: SCHEDULE, "chronos-repeat": "@every 1s"})
         self.produce(p, witness, rng.randrange(PARTITIONS), {})
         (end,) = rng.choices(list(ENDS), list(ENDS.values()))
         self.counts[end] += 1
@@ -143,8 +143,9 @@ class TransactionalTimers(Load):
 
     def on_record(self, message: Message) -> None:
         value = message.value().decode()
-        if value == SCHEDULE:
-            value = f"occurrence {header(message, 'chronos-occurrence-at')}"
+        if value in SCHEDULES:
+            self.counts["occurrences"] += 1
+            value = f"{value} at {header(message, 'chronos-occurrence-at')}"
         self.arrived[value] += 1
         if self.arrived[value] > 1 or value.isdigit() and now_ms() < self.due_ms.get(value, 1 << 62):
             self.wrong(f"{value} arrives twice or early, or is a cancel, at offset {message.offset()} of partition {message.partition()}")
@@ -181,7 +182,8 @@ class TransactionalTimers(Load):
         for thread in self.threads[1:]:
             thread.join()
         p = self.producer()
-        self.produce(p, "cancel", 0, {KEY: SCHEDULE, CANCEL: "key"})
+        for schedule in SCHEDULES:
+            self.produce(p, "cancel", 0, {KEY: schedule, CANCEL: "key"})
         self.flush(p)
         last_ms = max(self.due_ms.values(), default=0)
         with suppress(TimeoutError):

@@ -34,9 +34,27 @@ pub enum Successor {
     Held {
         /// The due time in its HOLD.
         due: DueTime,
-        /// Whether it is an occurrence of a recurring schedule.
-        repeats: bool,
+        /// The kind of the record.
+        kind: HeldKind,
     },
+    /// The unit that settles an upsert holds another occurrence in place of its record.
+    HeldAgain {
+        /// The schedule id of that occurrence. [`CommandsFrame::settled_at`] sets it.
+        id: ScheduleId,
+        /// The due time in its HOLD.
+        due: DueTime,
+    },
+}
+
+/// The kind of a held successor.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum HeldKind {
+    /// A record that is delivered once.
+    OneTime,
+    /// A schedule that takes the count and the pause over from the record of its key.
+    Upsert,
+    /// A schedule that begins anew, because its transaction has cancelled or replaced the one before.
+    Restart,
 }
 
 /// A cancel or a record with a schedule key in a transaction. It takes effect at the commit.
@@ -55,13 +73,23 @@ impl Command {
     pub fn held_successor(&self) -> Option<(ScheduleId, DueTime)> {
         match self.successor {
             Successor::Held { due, .. } => Some((ScheduleId(self.offset.0), due)),
+            Successor::HeldAgain { id, due } => Some((id, due)),
             Successor::None | Successor::Unheld => None,
         }
     }
 
-    /// Returns whether the command upserts a recurring schedule.
-    pub fn is_upsert(&self) -> bool {
-        matches!(self.successor, Successor::Held { repeats: true, .. })
+    /// Returns the kind of a held successor.
+    pub fn held_kind(&self) -> Option<HeldKind> {
+        match self.successor {
+            Successor::Held { kind, .. } => Some(kind),
+            Successor::HeldAgain { .. } => Some(HeldKind::Upsert),
+            Successor::None | Successor::Unheld => None,
+        }
+    }
+
+    /// Returns whether the command holds a schedule that takes over from the record of its key.
+    pub fn takes_over(&self) -> bool {
+        self.held_kind() == Some(HeldKind::Upsert)
     }
 }
 
@@ -89,11 +117,25 @@ impl CommandsFrame {
             entries.push(read_entry(&mut b, index)?);
         }
         let frame = Self { entries };
+        let base = Offset(header.base_offset);
         Ok(Some(if header.is_transactional() {
-            frame.at(Offset(header.base_offset))
+            frame.at(base)
         } else {
-            frame
+            frame.settled_at(base)
         }))
+    }
+
+    /// Returns the settled commands of a unit with this base offset. Its HOLD has the successors that are held again, in their order.
+    #[must_use]
+    pub fn settled_at(mut self, base: Offset) -> Self {
+        let mut next = base.0;
+        for (_, command) in &mut self.entries {
+            if let Successor::HeldAgain { id, .. } = &mut command.successor {
+                *id = ScheduleId(next);
+                next = next.saturating_add(1);
+            }
+        }
+        self
     }
 
     /// Returns the commands of a produced batch whose unit has this base offset. Until then, their offsets count from 0.
@@ -134,7 +176,19 @@ impl CommandsFrame {
             let (successor, due) = match command.successor {
                 Successor::None => (0, NO_RECORD),
                 Successor::Unheld => (1, NO_RECORD),
-                Successor::Held { due, repeats } => (2 + u8::from(repeats), due.0),
+                Successor::Held {
+                    due,
+                    kind: HeldKind::OneTime,
+                } => (2, due.0),
+                Successor::Held {
+                    due,
+                    kind: HeldKind::Upsert,
+                } => (3, due.0),
+                Successor::Held {
+                    due,
+                    kind: HeldKind::Restart,
+                } => (4, due.0),
+                Successor::HeldAgain { due, .. } => (5, due.0),
             };
             body.put_i64(command.offset.0);
             body.put_i64(named);
@@ -157,12 +211,18 @@ fn read_entry(b: &mut Bytes, index: usize) -> Result<(CancelTarget, Command), Fr
     let offset = Offset(b.get_i64());
     let named = (ScheduleId(b.get_i64()), DueTime(b.get_i64()));
     let named = Some(named).filter(|(id, _)| id.0 != NO_RECORD);
-    let successor = match (b.get_u8(), DueTime(b.get_i64())) {
-        (0, _) => Successor::None,
-        (1, _) => Successor::Unheld,
-        (code @ (2 | 3), due) => Successor::Held {
+    let code = b.get_u8();
+    let due = DueTime(b.get_i64());
+    let held = |kind| Successor::Held { due, kind };
+    let successor = match code {
+        0 => Successor::None,
+        1 => Successor::Unheld,
+        2 => held(HeldKind::OneTime),
+        3 => held(HeldKind::Upsert),
+        4 => held(HeldKind::Restart),
+        5 => Successor::HeldAgain {
+            id: ScheduleId(0),
             due,
-            repeats: code == 3,
         },
         _ => return Err(FrameError::Entry(index)),
     };
@@ -197,15 +257,18 @@ mod tests {
     fn only_the_offsets_of_undecided_commands_count_from_their_frame() {
         let named = Some((ScheduleId(7), DueTime(70)));
         let key = || CancelTarget::Key(Bytes::from_static(b"k"));
-        let held = |repeats| Successor::Held {
-            due: DueTime(90),
-            repeats,
+        let due = DueTime(90);
+        let held = |kind| Successor::Held { due, kind };
+        let again = |id| Successor::HeldAgain {
+            id: ScheduleId(id),
+            due,
         };
         let commands = [
             (CancelTarget::Id(ScheduleId(7)), named, Successor::None),
             (key(), None, Successor::Unheld),
-            (key(), named, held(false)),
-            (key(), None, held(true)),
+            (key(), named, held(HeldKind::OneTime)),
+            (key(), None, held(HeldKind::Upsert)),
+            (key(), None, held(HeldKind::Restart)),
         ];
         let entries = (0..).zip(commands).map(|(at, (target, named, successor))| {
             let command = Command {
@@ -228,6 +291,9 @@ mod tests {
         assert_eq!(read.entries[2].1.offset, Offset(502));
         assert_eq!(undecided.header.producer_id, 5);
 
+        let mut frame = frame;
+        frame.entries[1].1.successor = again(600);
+        frame.entries[3].1.successor = again(601);
         let (header, body) = frame.settled(TimestampMs(1));
         let settled = stored_at(600, (header, body.clone()));
         assert_eq!(CommandsFrame::parse(&settled), Ok(Some(frame)));

@@ -52,7 +52,8 @@
 //! ```text
 //!  4  count             u32
 //!  8  entries: offset i64 | named schedule_id i64 (-1) | its due i64 (-1)
-//!       | successor u8 (0 none, 1 stored at once or cancelled, 2 held, 3 held as an occurrence) | its due i64 (-1)
+//!       | successor u8 (0 none, 1 stored at once or cancelled, 2 held once, 3 an upsert, 4 a schedule that begins anew,
+//!         5 the next record of the HOLD of this unit) | its due i64 (-1)
 //!       | length u16, the schedule key (empty: a cancel by id)
 //! ```
 
@@ -70,7 +71,7 @@ pub(crate) use self::hold::{
 };
 pub use self::{
     cancel::{CancelAction, CancelEntry, CancelFrame},
-    commands::{CancelTarget, Command, CommandsFrame, Successor},
+    commands::{CancelTarget, Command, CommandsFrame, HeldKind, Successor},
     forget::ForgetFrame,
     hold::{HoldEntry, HoldFrame},
     holds::{BLOCK_BYTES_MAX, Hold, Holds},

@@ -204,7 +204,7 @@ fn entries(frame: &BatchView) -> anyhow::Result<Vec<EntryRow>> {
 fn command_row((target, command): &(CancelTarget, Command)) -> EntryRow {
     let verb = match command.successor {
         Successor::None => "cancel",
-        Successor::Unheld | Successor::Held { .. } => "replace",
+        Successor::Unheld | Successor::Held { .. } | Successor::HeldAgain { .. } => "replace",
     };
     let action = match target {
         CancelTarget::Id(id) => format!("{verb} id {}", id.0),

@@ -5,8 +5,8 @@ use std::collections::{HashMap, HashSet};
 use bytes::Bytes;
 use scheduler::{TimerEntry, TimerKey};
 use storage::{
-    frame::{CancelAction, CancelEntry, CancelTarget, Command, CommandsFrame, Successor},
-    units::{Offset, ScheduleId, TimestampMs},
+    frame::{CancelAction, CancelEntry, CancelTarget, Command, CommandsFrame, HeldKind, Successor},
+    units::{Offset, ScheduleId},
 };
 
 use super::{HeldState, SettledRecords, accept::Accepted};
@@ -21,6 +21,8 @@ pub(crate) struct BatchChanges {
     pub(crate) dropped: Dropped,
     /// The records from which the schedules of the batch take over.
     pub(crate) predecessors: Vec<TimerEntry>,
+    /// The keys whose schedules the transaction has ended before, so that an upsert begins anew.
+    ended_keys: HashSet<Bytes>,
     /// The records that the commit drops, by their targets.
     deferred: Vec<(CancelTarget, Option<TimerKey>)>,
 }
@@ -54,47 +56,14 @@ impl Dropped {
 }
 
 impl HeldState {
-    /// Returns whether a batch must wait for the marker of another transaction. Outside transactions, each key with undecided commands waits. In a
-    /// transaction only an upsert may have to: two transactions that wait for each other would both run into their timeouts.
-    pub(crate) fn must_wait(
-        &self,
-        accepted: &Accepted,
-        found: &SettledRecords,
-        now: TimestampMs,
-    ) -> bool {
-        if self.commands.is_empty() {
-            return false;
-        }
-        let Some(producer_id) = accepted.transaction() else {
-            return accepted.keys.iter().any(|key| self.is_key_undecided(key))
-                || found
-                    .replaced
-                    .iter()
-                    .any(|timer| self.is_named(timer.key.id));
-        };
-        if accepted.upserts.is_empty() {
-            return false;
-        }
-        let by_key = found.replaced_by_key();
-        let mut keys = accepted.upserts.iter().map(|upsert| &upsert.key);
-        keys.any(|key| self.upsert_must_wait(producer_id, (key, by_key.get(key).copied()), now))
-    }
-
-    /// Returns whether an upsert waits for the command of another transaction. It does if that would let the schedule begin anew, and if
-    /// the `current` occurrence is due: upserts in transactions that overlap would keep it from being delivered for ever.
-    fn upsert_must_wait(
-        &self,
-        producer_id: i64,
-        (key, current): (&Bytes, Option<&TimerEntry>),
-        now: TimestampMs,
-    ) -> bool {
-        let of_key = CancelTarget::Key(key.clone());
-        let is_first = self.commands.get(producer_id, &of_key).is_none();
-        let is_due = is_first && current.is_some_and(|timer| timer.key.due.0 <= now.0);
-        let of_id = current.map(|timer| CancelTarget::Id(timer.key.id));
-        let targets = [&of_key].into_iter().chain(&of_id);
-        let mut commands = targets.flat_map(|target| self.commands.for_target(target));
-        commands.any(|(of, command)| of != producer_id && (is_due || !command.is_upsert()))
+    /// Returns whether a batch must wait for the marker of a transaction. One that is in a transaction never does: two that waited for each other
+    /// would both run into their timeouts.
+    pub(crate) fn must_wait(&self, accepted: &Accepted, found: &SettledRecords) -> bool {
+        let mut replaced = found.replaced.iter();
+        !self.commands.is_empty()
+            && accepted.transaction().is_none()
+            && (accepted.keys.iter().any(|key| self.is_key_undecided(key))
+                || replaced.any(|timer| self.is_named(timer.key.id)))
     }
 
     /// Returns the changes of a batch, and notes in its report which cancels find nothing.
@@ -139,13 +108,18 @@ impl HeldState {
         for key in keys {
             let target = CancelTarget::Key(key.clone());
             let current = by_key.get(key).copied();
-            let predecessor = match self.commands.get(producer_id, &target) {
-                None => current,
-                Some(earlier) => (earlier.held_successor())
-                    .and_then(|(id, _)| self.transactional.find_of(producer_id, id))
-                    .filter(|own| changes.dropped.add(**own, CancelAction::Replaced)),
-            };
-            (changes.predecessors).extend(predecessor.filter(|timer| !is_cancelled(timer.key.id)));
+            let earlier = self.commands.get(producer_id, &target);
+            let own = earlier.and_then(Command::held_successor);
+            let own = own.and_then(|(id, _)| self.transactional.find_of(producer_id, id));
+            let replaces_own =
+                own.is_some_and(|own| changes.dropped.add(*own, CancelAction::Replaced));
+            if earlier.is_some_and(|earlier| !(earlier.takes_over() && replaces_own))
+                || current.is_some_and(|timer| is_cancelled(timer.key.id))
+            {
+                changes.ended_keys.insert(key.clone());
+            } else {
+                changes.predecessors.extend(current);
+            }
             (changes.deferred).push((target, current.map(|timer| timer.key)));
         }
         changes
@@ -193,13 +167,22 @@ impl BatchChanges {
             return CommandsFrame::default();
         }
         let stored = (accepted.stored_keys.iter()).map(|key| (key, (Offset(0), Successor::Unheld)));
+        let ended_in_batch = accepted.upserts.iter().filter(|upsert| upsert.begins_anew);
+        let ended: HashSet<_> = (ended_in_batch.map(|upsert| &upsert.key))
+            .chain(&self.ended_keys)
+            .collect();
         let held = accepted.holds().filter_map(|(hold, _)| {
+            let key = hold.schedule_key.as_ref()?;
+            let kind = match (hold.repeats, ended.contains(key)) {
+                (false, _) => HeldKind::OneTime,
+                (true, false) => HeldKind::Upsert,
+                (true, true) => HeldKind::Restart,
+            };
             let successor = Successor::Held {
                 due: hold.due,
-                repeats: hold.repeats,
+                kind,
             };
-            let offset = Offset(hold.offset_delta.into());
-            Some((hold.schedule_key.as_ref()?, (offset, successor)))
+            Some((key, (Offset(hold.offset_delta.into()), successor)))
         });
         let successors: HashMap<_, _> = stored.chain(held).collect();
         let entries = self.deferred.iter().map(|(target, named)| {

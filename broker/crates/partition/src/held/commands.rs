@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, HashMap, hash_map::Entry};
 
 use storage::{
-    frame::{CancelTarget, Command, CommandsFrame, Successor},
+    frame::{CancelTarget, Command, CommandsFrame, HeldKind, Successor},
     units::{Offset, ScheduleId},
 };
 
@@ -69,7 +69,8 @@ impl Commands {
     }
 
     /// Removes commands that have taken effect, and the earlier ones that other transactions have for their targets. Later ones name the
-    /// successors from now on.
+    /// successors from now on. An upsert does not name another one's occurrence: overlapping transactions would hold it back for ever. Its record is
+    /// then gone, so it is planned again at its commit.
     pub(super) fn settle(&mut self, settled: &CommandsFrame) {
         for OfTransaction { by_target, .. } in self.by_producer.values_mut() {
             for (target, settled) in &settled.entries {
@@ -78,7 +79,9 @@ impl Commands {
                 };
                 self.named.remove(command);
                 if command.offset > settled.offset && matches!(target, CancelTarget::Key(_)) {
-                    command.named = settled.held_successor();
+                    if !command.takes_over() || settled.held_kind() == Some(HeldKind::OneTime) {
+                        command.named = settled.held_successor();
+                    }
                     self.named.add(command);
                 } else {
                     by_target.remove(target);

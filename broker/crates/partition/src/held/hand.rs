@@ -85,7 +85,7 @@ impl HeldRecords {
     }
 
     /// Waits until the fire loop has fewer records in hand, and keeps it from taking others before the lock is back.
-    pub(super) fn wait_ahead_of_fire_loop(&self, state: &mut MutexGuard<'_, HeldState>) {
+    pub(crate) fn wait_ahead_of_fire_loop(&self, state: &mut MutexGuard<'_, HeldState>) {
         state.hand_waiters += 1;
         self.hand_emptied.wait(state);
         state.hand_waiters -= 1;

@@ -33,18 +33,16 @@ pub(crate) struct OwnUnit {
 }
 
 impl OwnUnit {
-    /// Returns the unit in which commands of a transaction take effect.
-    pub(crate) fn settling(
-        dropped: Vec<CancelEntry>,
+    /// Lets commands of a transaction take effect with this unit, which drops these records for them.
+    pub(crate) fn settle(
+        &mut self,
         commands: &CommandsFrame,
+        dropped: Vec<CancelEntry>,
         now: TimestampMs,
-    ) -> Self {
+    ) {
         let (header, body) = commands.settled(now);
-        Self {
-            dropped,
-            settled: Some(Frame { header, body }),
-            ..Self::default()
-        }
+        self.settled = Some(Frame { header, body });
+        self.dropped = dropped;
     }
 
     /// Holds the record of a schedule again, as another occurrence. The message id counts only for the upsert.

@@ -40,6 +40,46 @@ impl HeldRecord {
     }
 }
 
+/// The schedule that an upsert replaces.
+#[derive(Debug)]
+pub(super) struct Previous {
+    /// Its rule and its occurrence; `None` if the node cannot use the rule.
+    readable: Option<(Schedule, Held)>,
+    is_paused: bool,
+}
+
+impl Previous {
+    /// Returns the schedule of a record; `None` for a one-time record.
+    pub(super) fn of(record: &HeldRecord, config: &TopicConfig) -> Option<Self> {
+        let state = State::parse(record.record.last_header(REPEAT_STATE)?.as_ref()?)?;
+        Some(Self {
+            readable: record.recurring(&config.zones).ok().flatten(),
+            is_paused: state.is_paused,
+        })
+    }
+}
+
+impl HeldState {
+    /// Returns the due time up to which a new schedule must assume that its occurrences were delivered.
+    pub(super) fn fired_up_to(&self, now: TimestampMs) -> i64 {
+        let fired_to = Some(self.fired_to.0).filter(|to| *to <= now.0 + FIRED_AHEAD_MS_MAX);
+        fired_to.unwrap_or(0)
+    }
+}
+
+impl Loader<'_> {
+    /// Reads a record for an append, while the held records are locked; `None` if its only copy is damaged. Blocks on the disk.
+    pub(super) fn read_if_whole(
+        &mut self,
+        entry: &TimerEntry,
+    ) -> Result<Option<HeldRecord>, AppendError> {
+        match self.read(entry) {
+            Err(error) if error.is_damage() => Ok(None),
+            record => record.map_err(refused),
+        }
+    }
+}
+
 impl HeldRecords {
     /// Returns whether the level of the cluster allows ended schedules, and gaps in the states of schedules.
     pub(crate) fn has_ended_level(&self) -> bool {
@@ -68,43 +108,50 @@ impl HeldRecords {
         replaced: &[TimerEntry],
         (config, now): (&TopicConfig, TimestampMs),
     ) -> Result<u64, AppendError> {
-        let zones = &config.zones;
         let mut replaced = replaced.to_vec();
         // Each HOLD is read once.
         replaced.sort_unstable_by_key(|entry| (entry.place.hold, entry.place.index));
-        let (mut loader, mut previous) = (Loader::new(self), HashMap::new());
+        let mut loader = Loader::new(self);
+        let mut previous = HashMap::new();
         for entry in &replaced {
-            let record = match loader.read(entry) {
-                Err(error) if error.is_damage() => None,
-                record => record.map_err(refused)?,
-            };
-            previous.extend(record.and_then(|record| {
+            previous.extend(loader.read_if_whole(entry)?.and_then(|record| {
                 let key = Bytes::copy_from_slice(record.schedule_key()?);
-                let state = State::parse(record.record.last_header(REPEAT_STATE)?.as_ref()?)?;
-                Some((key, (record.recurring(zones).ok().flatten(), state)))
+                Some((key, Previous::of(&record, config)?))
             }));
         }
-        let fired_to = Some(state.fired_to.0).filter(|to| *to <= now.0 + FIRED_AHEAD_MS_MAX);
-        let fired_to = fired_to.unwrap_or(0);
+        let fired_to = state.fired_up_to(now);
         let mut missed = 0;
         let planned = accepted.plan_upserts(|upsert| {
             let previous = previous.get(&upsert.key).filter(|_| !upsert.begins_anew);
-            let readable = previous.and_then(|(readable, _)| readable.as_ref());
-            let mut readable = readable.map(|(schedule, held)| (schedule, *held));
-            let (schedule, now) = (&upsert.schedule, upsert.sent_ms.map_or(now, TimestampMs));
-            if !config.remembers_ended {
-                readable = readable.and_then(|previous| without_history(previous, schedule, now));
-            }
-            let changed = schedule.upsert(upsert.first, readable, (now.0, fired_to));
-            let changed = self.within_level(schedule, changed, now.0);
+            let times = (upsert.sent_ms.map_or(now, TimestampMs), fired_to);
+            let changed =
+                self.plan_upsert((&upsert.schedule, upsert.first), previous, config, times);
             missed += changed.missed;
-            match previous {
-                // An upsert repairs a schedule whose rule cannot be read any more, and keeps only its pause.
-                Some((None, state)) if state.is_paused => schedule.pause(changed.held, now.0),
-                _ => changed.held,
-            }
+            changed.held
         });
         planned.map(|()| missed).map_err(refused)
+    }
+
+    /// Returns the occurrence that an upsert holds. `first` is that of a new schedule, and records are fired up to `fired_to`.
+    pub(super) fn plan_upsert(
+        &self,
+        (schedule, first): (&Schedule, Held),
+        previous: Option<&Previous>,
+        config: &TopicConfig,
+        (now, fired_to): (TimestampMs, i64),
+    ) -> Changed {
+        let readable = previous.and_then(|previous| previous.readable.as_ref());
+        let mut readable = readable.map(|(schedule, held)| (schedule, *held));
+        if !config.remembers_ended {
+            readable = readable.and_then(|previous| without_history(previous, schedule, now));
+        }
+        let changed = schedule.upsert(first, readable, (now.0, fired_to));
+        let mut changed = self.within_level(schedule, changed, now.0);
+        // An upsert repairs a schedule whose rule cannot be read any more, and keeps only its pause.
+        if previous.is_some_and(|previous| previous.readable.is_none() && previous.is_paused) {
+            changed.held = schedule.pause(changed.held, now.0);
+        }
+        changed
     }
 
     /// Calls `each` with the held occurrence of each schedule, until it returns false. Blocks on the disk.

@@ -48,7 +48,7 @@ impl Partition {
         let transaction = accepted.transaction();
         // A retry only gets the answer of its original.
         let is_new = |accepted: &Accepted| !self.log.has(accepted.original());
-        if held.must_wait(&accepted, &found, now) && is_new(&accepted) {
+        if held.must_wait(&accepted, &found) && is_new(&accepted) {
             return Err(NotAppended::Undecided);
         }
         let changes = held.changes_of(&mut accepted, &found);

@@ -3,8 +3,6 @@
 //! The coordinator has decided the commit, and sends the marker until it is written. So a step is never undone, and the next leader continues with
 //! the commands that its log has not settled.
 
-use std::io;
-
 use parking_lot::MutexGuard;
 use storage::{
     blocking,
@@ -16,8 +14,10 @@ use storage::{
 use super::{Ended, Partition};
 use crate::{
     held::{
-        HeldState, change_request::Change, key_index::NewKey, own_unit::OwnUnit,
-        settling::SettlingStep,
+        HeldState,
+        change_request::Change,
+        key_index::NewKey,
+        settling::{NextStep, SettlingStep},
     },
     held_log,
 };
@@ -65,10 +65,11 @@ impl Partition {
                 let producer_id = producer.id;
                 return Err(AppendError::InvalidTxnState { producer_id });
             }
-            let step = held.next_step(producer.id, COMMANDS_PER_STEP, &places);
-            match step.map_err(|error| AppendError::Io(io::Error::other(error)))? {
-                Some(step) => self.append_step(&mut held, step, now)?,
-                None => return Ok(held),
+            let commands = (producer.id, COMMANDS_PER_STEP);
+            match (self.held).next_step(&mut held, commands, &places, (&self.config(), now))? {
+                NextStep::Append(step) => self.append_step(&mut held, *step, now)?,
+                NextStep::WaitForFireLoop => self.held.wait_ahead_of_fire_loop(&mut held),
+                NextStep::Marker => return Ok(held),
             }
             MutexGuard::unlock_fair(held);
         }
@@ -78,12 +79,18 @@ impl Partition {
     pub(crate) fn append_step(
         &self,
         held: &mut HeldState,
-        SettlingStep { commands, dropped }: SettlingStep,
+        step: SettlingStep,
         now: TimestampMs,
     ) -> Result<(), AppendError> {
+        let SettlingStep {
+            commands,
+            dropped,
+            mut unit,
+        } = step;
         let cancelled = dropped.count_of_users();
-        let unit = OwnUnit::settling(dropped.entries, &commands, now);
+        unit.settle(&commands, dropped.entries, now);
         let appended = self.append_unit(held, unit, None, now)?;
+        let commands = commands.settled_at(appended.unit_base);
         held.change(&dropped.timers, Change::Cancel);
         held.settle_commands(&commands);
         let keys = NewKey::all_settled(&commands, appended.unit_base);

@@ -3,8 +3,6 @@
 mod duplicates;
 pub(crate) mod limits;
 
-use std::time::Duration;
-
 use bytes::Bytes;
 use kafka_compat::records::{self, BatchReport, Checked, RecordRules, Refusal};
 use settings::TopicConfig;
@@ -15,7 +13,7 @@ use storage::{
 };
 use tokio::{
     sync::futures::Notified,
-    time::{Instant, sleep, timeout_at},
+    time::{Instant, timeout_at},
 };
 
 use crate::{
@@ -23,9 +21,6 @@ use crate::{
     held::accept::{self, Accepted},
     message_ids::Crowded,
 };
-
-/// An upsert that has waited for another transaction leaves the fire loop this time for the due occurrence, which it would hold back again.
-const TURN_OF_FIRE_LOOP: Duration = Duration::from_millis(20);
 
 /// Where and how a producer's batch is appended.
 #[derive(Debug)]
@@ -152,16 +147,7 @@ impl ProducedBatch<'_> {
                 result => return result,
             }
         }
-        let upserts = checked
-            .held
-            .as_ref()
-            .filter(|held| !held.upserts.is_empty());
-        let upserts_in_transaction = upserts.is_some_and(|held| held.original.is_transactional());
-        let appended = self.append_checked(checked, deadline).await?;
-        if appended.is_none() && upserts_in_transaction {
-            Box::pin(sleep(TURN_OF_FIRE_LOOP)).await;
-        }
-        Ok(appended)
+        self.append_checked(checked, deadline).await
     }
 
     /// Appends the records, and holds the overdue ones with these due times, so that they do not overtake unfired records.

@@ -16,7 +16,7 @@ use super::{
 };
 use crate::{
     KeyChange,
-    held::{accept::accept, batch_changes::COMMANDS_MAX},
+    held::{accept::accept, batch_changes::COMMANDS_MAX, settling::NextStep},
 };
 
 pub(super) fn keyed(key: &dyn ToString, due: i64) -> Headers {
@@ -51,9 +51,16 @@ fn try_send_in(world: &World, producer_id: i64, batch: &[(Headers, &str)]) -> Re
 /// Settles one command of a committed transaction. Returns false if it has none left.
 pub(super) fn settle_one(world: &World, producer_id: i64) -> bool {
     let (mut held, places) = world.partition.held().lock_for_step(producer_id, 1);
-    let step = held.next_step(producer_id, 1, &places).unwrap();
-    let appended = step.map(|step| world.partition.append_step(&mut held, step, world.now()));
-    appended.transpose().unwrap().is_some()
+    let partition = &world.partition;
+    let rules = (&*partition.config(), world.now());
+    let next = (partition.held()).next_step(&mut held, (producer_id, 1), &places, rules);
+    let NextStep::Append(step) = next.unwrap() else {
+        return false;
+    };
+    partition
+        .append_step(&mut held, *step, world.now())
+        .unwrap();
+    true
 }
 
 pub(super) fn id_of_key(world: &World, key: &str) -> Option<i64> {
@@ -162,8 +169,7 @@ async fn an_upsert_takes_over_unless_its_transaction_has_cancelled_the_schedule(
         if let Some(by_id) = cancels {
             let of_id = cancel_of_id(id_of_key(&world, "k").unwrap());
             send_in(&world, 1, if by_id { of_id } else { cancel_by_key() }, "");
-            // Another upsert would take over from a schedule that may be cancelled, and a pause would hide it from a cancel by id.
-            must_wait(try_send_in(&world, 2, &[(twice(), "other")]));
+            // An upsert would take over from a schedule that may be cancelled, and a pause would hide it from a cancel by id.
             must_wait(world.produce(&[(twice(), "other")]));
             let paused = (world.partition).change_by_key(&KEY, KeyChange::Pause, b"", world.now());
             assert!(matches!(paused, Err(HeldError::KeyUndecided)));
@@ -196,21 +202,61 @@ async fn an_upsert_keeps_the_pause_and_an_occurrence_that_became_due() {
     assert_eq!((delivered(&world).len(), world.pending()), (2, 1));
 }
 
+/// One of two producers always has an upsert in its open transaction.
 #[tokio::test]
-async fn upserts_in_overlapping_transactions_let_a_due_occurrence_pass() {
-    let mut world = World::new();
-    send(&world, every_second(), "v");
-    send_in(&world, 1, every_second(), "v");
-    send_in(&world, 2, every_second(), "v");
-    world.tick(T0 + 1_100);
-    world.end(1, Commit);
-    must_wait(try_send_in(&world, 1, &[(every_second(), "v")]));
-    world.end(2, Commit);
-    world.tick(T0 + 1_100);
-    send_in(&world, 1, every_second(), "v");
-    world.end(1, Commit);
-    world.tick(T0 + 2_000);
-    assert_eq!(delivered(&world), ["1100 v", "2000 v"]);
+async fn upserts_in_overlapping_transactions_let_each_occurrence_pass_once() {
+    for restarts in [false, true] {
+        let mut world = World::new();
+        let four_times = || with(every_second(), "chronos-repeat-count", &4);
+        send_in(&world, 0, four_times(), "v");
+        for round in 1..=20 {
+            send_in(&world, round % 2, four_times(), "v");
+            world.tick(T0 + round * 300);
+            world.end((round + 1) % 2, Commit);
+            if restarts {
+                world = world.restarted(T0 + round * 300);
+            }
+            world.tick(T0 + round * 300);
+        }
+        world.end(0, Commit);
+        world.tick(T0 + HOUR);
+        assert_eq!(delivered(&world), ["1200 v", "2100 v", "3000 v", "4200 v"]);
+    }
+}
+
+/// The commit of the first transaction decides what the second one's upsert takes over from.
+#[tokio::test]
+async fn an_upsert_is_planned_again_if_its_key_has_changed_before_its_commit() {
+    let twice = || with(every_second(), "chronos-repeat-count", &2);
+    let anew = &["1000 old", "2000 new", "3000 new"][..];
+    for (first, marker, expected) in [
+        (cancel_by_key(), Abort, &["1000 old", "2000 new"][..]),
+        (cancel_by_key(), Commit, anew),
+        (keyed(&"k", T0 + 1_600), Commit, anew),
+    ] {
+        for is_cancelled in [false, true] {
+            let mut world = World::new();
+            send(&world, twice(), "old");
+            world.tick(T0 + 1_500);
+            send_in(&world, 1, first.clone(), "first");
+            send_in(&world, 2, twice(), "new");
+            send_in(&world, 3, cancel_by_key(), "");
+            world.end(1, marker);
+            world.tick(T0 + 1_700);
+            world.end(2, Commit);
+            world = world.restarted(T0 + 1_700);
+            world.end(3, if is_cancelled { Commit } else { Abort });
+            for now in [2_000, 3_000, 4_000] {
+                world.tick(T0 + now);
+            }
+            let expected = if is_cancelled {
+                &expected[..1]
+            } else {
+                expected
+            };
+            assert_eq!(delivered(&world), expected, "{first:?} {marker:?}");
+        }
+    }
 }
 
 #[tokio::test]

@@ -10,7 +10,7 @@ use crate::{
     units::{DueTime, Offset, ScheduleId, TimestampMs},
 };
 
-/// The size of an entry up to its key.
+/// The size of the fields that each entry has before its key.
 const ENTRY_HEAD_LEN: usize = 33;
 const NO_RECORD: i64 = -1;
 
@@ -52,7 +52,10 @@ pub enum HeldKind {
     /// A record that is delivered once.
     OneTime,
     /// A schedule that takes the count and the pause over from the record of its key.
-    Upsert,
+    Upsert {
+        /// The first planned time that it had at its arrival, for a key without a schedule.
+        first_ms: i64,
+    },
     /// A schedule that begins anew, because its transaction has cancelled or replaced the one before.
     Restart,
 }
@@ -78,18 +81,24 @@ impl Command {
         }
     }
 
-    /// Returns the kind of a held successor.
-    pub fn held_kind(&self) -> Option<HeldKind> {
+    /// Returns whether the successor is an occurrence of a recurring schedule.
+    pub fn repeats(&self) -> bool {
         match self.successor {
-            Successor::Held { kind, .. } => Some(kind),
-            Successor::HeldAgain { .. } => Some(HeldKind::Upsert),
-            Successor::None | Successor::Unheld => None,
+            Successor::Held { kind, .. } => kind != HeldKind::OneTime,
+            Successor::HeldAgain { .. } => true,
+            Successor::None | Successor::Unheld => false,
         }
     }
 
-    /// Returns whether the command holds a schedule that takes over from the record of its key.
-    pub fn takes_over(&self) -> bool {
-        self.held_kind() == Some(HeldKind::Upsert)
+    /// Returns the [first time](HeldKind::Upsert) of a schedule that takes over from the record of its key; `None` for any other command.
+    pub fn first_of_upsert(&self) -> Option<i64> {
+        match self.successor {
+            Successor::Held {
+                kind: HeldKind::Upsert { first_ms },
+                ..
+            } => Some(first_ms),
+            _ => None,
+        }
     }
 }
 
@@ -182,7 +191,7 @@ impl CommandsFrame {
                 } => (2, due.0),
                 Successor::Held {
                     due,
-                    kind: HeldKind::Upsert,
+                    kind: HeldKind::Upsert { .. },
                 } => (3, due.0),
                 Successor::Held {
                     due,
@@ -195,6 +204,9 @@ impl CommandsFrame {
             body.put_i64(named_due);
             body.put_u8(successor);
             body.put_i64(due);
+            if let Some(first_ms) = command.first_of_upsert() {
+                body.put_i64(first_ms);
+            }
             match target {
                 CancelTarget::Id(_) => put_sized(&mut body, b""),
                 CancelTarget::Key(key) => put_sized(&mut body, key),
@@ -218,7 +230,9 @@ fn read_entry(b: &mut Bytes, index: usize) -> Result<(CancelTarget, Command), Fr
         0 => Successor::None,
         1 => Successor::Unheld,
         2 => held(HeldKind::OneTime),
-        3 => held(HeldKind::Upsert),
+        3 => held(HeldKind::Upsert {
+            first_ms: b.try_get_i64().map_err(|_| FrameError::Cut)?,
+        }),
         4 => held(HeldKind::Restart),
         5 => Successor::HeldAgain {
             id: ScheduleId(0),
@@ -267,7 +281,7 @@ mod tests {
             (CancelTarget::Id(ScheduleId(7)), named, Successor::None),
             (key(), None, Successor::Unheld),
             (key(), named, held(HeldKind::OneTime)),
-            (key(), None, held(HeldKind::Upsert)),
+            (key(), None, held(HeldKind::Upsert { first_ms: 80 })),
             (key(), None, held(HeldKind::Restart)),
         ];
         let entries = (0..).zip(commands).map(|(at, (target, named, successor))| {

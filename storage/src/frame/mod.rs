@@ -53,7 +53,7 @@
 //!  4  count             u32
 //!  8  entries: offset i64 | named schedule_id i64 (-1) | its due i64 (-1)
 //!       | successor u8 (0 none, 1 stored at once or cancelled, 2 held once, 3 an upsert, 4 a schedule that begins anew,
-//!         5 the next record of the HOLD of this unit) | its due i64 (-1)
+//!         5 the next record of the HOLD of this unit) | its due i64 (-1) | only of an upsert: its first planned time i64
 //!       | length u16, the schedule key (empty: a cancel by id)
 //! ```
 

@@ -169,7 +169,7 @@ pub struct Reschedule {
     #[arg(short, long)]
     partition: Option<i32>,
     /// The schedule id: the offset that the producer got for the record
-    #[arg(value_parser = id_or_time, allow_hyphen_values = true)]
+    #[arg(value_parser = id_or_time)]
     id: String,
     /// New delivery time: epoch milliseconds, RFC 3339 with offset, or +1h30m from now
     #[arg(

@@ -138,6 +138,8 @@ pub(super) async fn last_cancel(
     key: &KeyChoice,
 ) -> anyhow::Result<pb::ScheduleEvent> {
     let mut events = ask(client, request_for_key(key)).await?.events;
+    // A commit replaces the old record after its transaction has sent the new one, and perhaps cancelled it.
+    events.retain(|event| event.kind() != pb::ScheduleEventKind::Replaced);
     // An abort has changed nothing.
     let aborted = events
         .iter()

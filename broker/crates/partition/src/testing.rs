@@ -221,7 +221,7 @@ impl World {
         self.produce_with(ATTR_TRANSACTIONAL, producer_id, base_sequence, records)
     }
 
-    /// Ends a producer's transaction.
+    /// Ends a producer's transaction, and notifies the fire loop if the marker asks for that.
     pub fn end(&self, producer_id: i64, kind: MarkerKind) {
         let producer = Producer {
             id: producer_id,
@@ -234,8 +234,9 @@ impl World {
         };
         let now = self.now();
         let appended = self.partition.append_marker(producer, marker, true, now);
-        appended.unwrap();
-        self.fire.watch(&self.partition);
+        if appended.unwrap().arms {
+            self.fire.watch(&self.partition);
+        }
     }
 
     /// Builds a batch, and checks it as Produce does.
@@ -349,8 +350,13 @@ impl World {
 
     /// Sets the clock, and runs the loops until they have nothing left to do.
     pub fn tick(&mut self, now: i64) {
-        self.clock.set(TimestampMs(now));
         self.fire.watch(&self.partition);
+        self.tick_unnotified(now);
+    }
+
+    /// Works like [`Self::tick`], but the fire loop knows only the changes of which it was notified.
+    pub fn tick_unnotified(&mut self, now: i64) {
+        self.clock.set(TimestampMs(now));
         let mut idle = 0;
         for _ in 0..2_000 {
             let before = self.partition.offsets().log_end;

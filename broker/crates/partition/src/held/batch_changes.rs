@@ -113,7 +113,7 @@ impl HeldState {
             let own = own.and_then(|(id, _)| self.transactional.find_of(producer_id, id));
             let replaces_own =
                 own.is_some_and(|own| changes.dropped.add(*own, CancelAction::Replaced));
-            if earlier.is_some_and(|earlier| !(earlier.takes_over() && replaces_own))
+            if earlier.is_some_and(|earlier| !(earlier.first_of_upsert().is_some() && replaces_own))
                 || current.is_some_and(|timer| is_cancelled(timer.key.id))
             {
                 changes.ended_keys.insert(key.clone());
@@ -167,16 +167,17 @@ impl BatchChanges {
             return CommandsFrame::default();
         }
         let stored = (accepted.stored_keys.iter()).map(|key| (key, (Offset(0), Successor::Unheld)));
-        let ended_in_batch = accepted.upserts.iter().filter(|upsert| upsert.begins_anew);
-        let ended: HashSet<_> = (ended_in_batch.map(|upsert| &upsert.key))
-            .chain(&self.ended_keys)
-            .collect();
+        let upserts: HashMap<_, _> = accepted.upserts.iter().map(|it| (&it.key, it)).collect();
         let held = accepted.holds().filter_map(|(hold, _)| {
             let key = hold.schedule_key.as_ref()?;
-            let kind = match (hold.repeats, ended.contains(key)) {
-                (false, _) => HeldKind::OneTime,
-                (true, false) => HeldKind::Upsert,
-                (true, true) => HeldKind::Restart,
+            let kind = match upserts.get(key) {
+                None => HeldKind::OneTime,
+                Some(upsert) if upsert.begins_anew || self.ended_keys.contains(key) => {
+                    HeldKind::Restart
+                }
+                Some(upsert) => HeldKind::Upsert {
+                    first_ms: upsert.first.state.planned,
+                },
             };
             let successor = Successor::Held {
                 due: hold.due,

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, HashMap, hash_map::Entry};
 
 use storage::{
-    frame::{CancelTarget, Command, CommandsFrame, HeldKind, Successor},
+    frame::{CancelTarget, Command, CommandsFrame, Successor},
     units::{Offset, ScheduleId},
 };
 
@@ -23,6 +23,17 @@ pub(super) struct Commands {
 struct OfTransaction {
     first_frame: Offset,
     by_target: BTreeMap<CancelTarget, Command>,
+    /// The keys of upserts that another transaction has changed since they were planned.
+    outdated: BTreeMap<CancelTarget, Outdated>,
+}
+
+/// What an earlier transaction has done to the key of an upsert.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Outdated {
+    /// It has ended the schedule, and nothing was delivered since the upsert arrived.
+    Ended,
+    /// It has held a schedule, whose occurrences may have been delivered.
+    Running,
 }
 
 /// Counts the commands that name each record.
@@ -54,7 +65,9 @@ impl Commands {
             let of_transaction = (self.by_producer.entry(producer_id)).or_insert(OfTransaction {
                 first_frame: at,
                 by_target: BTreeMap::new(),
+                outdated: BTreeMap::new(),
             });
+            of_transaction.outdated.remove(&target);
             self.named.add(&command);
             if let Some(earlier) = of_transaction.by_target.get(&target) {
                 // The new command names the same record, unless that is gone.
@@ -69,26 +82,44 @@ impl Commands {
     }
 
     /// Removes commands that have taken effect, and the earlier ones that other transactions have for their targets. Later ones name the
-    /// successors from now on. An upsert does not name another one's occurrence: overlapping transactions would hold it back for ever. Its record is
-    /// then gone, so it is planned again at its commit.
+    /// successors from now on. But an upsert does not name another one's occurrence: overlapping transactions would hold that back for ever.
     pub(super) fn settle(&mut self, settled: &CommandsFrame) {
-        for OfTransaction { by_target, .. } in self.by_producer.values_mut() {
+        for of_transaction in self.by_producer.values_mut() {
             for (target, settled) in &settled.entries {
-                let Some(command) = by_target.get_mut(target) else {
+                let Some(command) = of_transaction.by_target.get_mut(target) else {
                     continue;
                 };
                 self.named.remove(command);
-                if command.offset > settled.offset && matches!(target, CancelTarget::Key(_)) {
-                    if !command.takes_over() || settled.held_kind() == Some(HeldKind::OneTime) {
-                        command.named = settled.held_successor();
-                    }
-                    self.named.add(command);
-                } else {
-                    by_target.remove(target);
+                if command.offset <= settled.offset || matches!(target, CancelTarget::Id(_)) {
+                    of_transaction.by_target.remove(target);
+                    of_transaction.outdated.remove(target);
+                    continue;
+                }
+                let is_upsert = command.first_of_upsert().is_some();
+                command.named =
+                    (settled.held_successor()).filter(|_| !(is_upsert && settled.repeats()));
+                self.named.add(command);
+                if is_upsert {
+                    let how = if settled.repeats() {
+                        Outdated::Running
+                    } else {
+                        Outdated::Ended
+                    };
+                    let known = of_transaction.outdated.entry(target.clone()).or_insert(how);
+                    *known = how.max(*known);
                 }
             }
         }
         self.by_producer.retain(|_, of| !of.by_target.is_empty());
+    }
+
+    /// Returns how the key of a transaction's upsert has changed since that was planned.
+    pub(super) fn outdated(&self, producer_id: i64, target: &CancelTarget) -> Option<Outdated> {
+        self.by_producer
+            .get(&producer_id)?
+            .outdated
+            .get(target)
+            .copied()
     }
 
     /// Drops the commands that a transaction still has at its marker. Returns the records that no command names any more.

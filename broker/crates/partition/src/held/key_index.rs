@@ -29,7 +29,7 @@ use bytes::{Buf, BufMut, Bytes};
 use kafka_compat::record_headers::{REPEAT_STATE, SCHEDULE_KEY};
 use parking_lot::Mutex;
 use storage::{
-    frame::{CancelTarget, CommandsFrame, HeldKind, HoldFrame},
+    frame::{CancelTarget, CommandsFrame, HoldFrame},
     kv::{Kv, KvError, Writes},
     units::{DueTime, Offset, PartitionKey, ScheduleId, TopicId},
 };
@@ -416,7 +416,7 @@ impl NewKey {
                 key: key.clone(),
                 id,
                 due,
-                repeats: command.held_kind() != Some(HeldKind::OneTime),
+                repeats: command.repeats(),
                 frame,
             })
         });

@@ -3,7 +3,6 @@
 use std::slice;
 
 use bytes::Bytes;
-use kafka_compat::record_headers::first_occurrence;
 use parking_lot::MutexGuard;
 use recurrence::AHEAD_MS;
 use scheduler::{RunPlaces, TimerEntry};
@@ -18,12 +17,27 @@ use storage::{
 use super::{
     HeldRecords, HeldState,
     batch_changes::Dropped,
+    commands::Outdated,
     own_unit::{OwnUnit, encoded},
     read::Loader,
     recurring::Previous,
     schedule_keys::KeyedRecords,
     state::refused,
 };
+
+/// A step ends when it holds about so many bytes.
+const STEP_BYTES_MAX: usize = 512 << 10;
+
+/// An upsert whose key has changed since it was planned.
+struct OutdatedUpsert<'a> {
+    key: &'a Bytes,
+    /// The record of the upsert.
+    own: ScheduleId,
+    first_ms: i64,
+    outdated: Outdated,
+    /// The record that the key has now.
+    current: Option<TimerEntry>,
+}
 
 /// Commands that take effect in one unit.
 #[derive(Debug, Default)]
@@ -34,7 +48,7 @@ pub(crate) struct SettlingStep {
     pub(crate) unit: OwnUnit,
 }
 
-/// What a committed transaction needs next.
+/// The next step of a committed transaction.
 #[derive(Debug)]
 pub(crate) enum NextStep {
     Append(Box<SettlingStep>),
@@ -67,25 +81,38 @@ impl HeldRecords {
     ) -> Result<NextStep, AppendError> {
         let mut step = SettlingStep::default();
         for (target, mut command) in state.commands.first(producer_id, max).entries {
-            let (action, current) = match &target {
-                CancelTarget::Key(key) if command.takes_over() => {
-                    let keys = slice::from_ref(key);
-                    let found =
-                        self.waiting_under(state, keys, &KeyedRecords::default(), places)?;
-                    let Some(mut found) = found else {
-                        return Ok(NextStep::WaitForFireLoop);
-                    };
-                    // After a power loss, the index can have the upsert's own record.
-                    let current = found.pop().map(|(_, timer)| timer);
-                    let current = current.filter(|timer| timer.key.id.0 != command.offset.0);
-                    if !self.is_planned_from(key, &command, current.as_ref())? {
-                        let upsert = (key, &mut command);
-                        self.plan_again(state, upsert, current.as_ref(), &mut step, (config, now))?;
-                    }
-                    (CancelAction::Replaced, current)
-                }
-                CancelTarget::Key(_) => (CancelAction::Replaced, state.named_by(&command, places)?),
-                CancelTarget::Id(_) => (CancelAction::Cancelled, state.named_by(&command, places)?),
+            let mut current = state.named_by(&command, places)?;
+            // A cancel by id can have dropped the record from which an upsert has taken over.
+            let is_gone = command.named.is_some() && current.is_none();
+            let outdated = state.commands.outdated(producer_id, &target);
+            if let CancelTarget::Key(key) = &target
+                && let Some(first_ms) = command.first_of_upsert()
+                && let Some(outdated) = outdated.or(is_gone.then_some(Outdated::Ended))
+            {
+                let keys = slice::from_ref(key);
+                let found = self.waiting_under(state, keys, &KeyedRecords::default(), places)?;
+                let Some(mut found) = found else {
+                    return Ok(NextStep::WaitForFireLoop);
+                };
+                // After a power loss, the index can have the upsert's own record.
+                let own = ScheduleId(command.offset.0);
+                current = found
+                    .pop()
+                    .map(|(_, timer)| timer)
+                    .filter(|timer| timer.key.id != own);
+                let upsert = OutdatedUpsert {
+                    key,
+                    own,
+                    first_ms,
+                    outdated,
+                    current,
+                };
+                let again = self.plan_again(state, &upsert, &mut step, (config, now))?;
+                command.successor = again.unwrap_or(command.successor);
+            }
+            let action = match target {
+                CancelTarget::Key(_) => CancelAction::Replaced,
+                CancelTarget::Id(_) => CancelAction::Cancelled,
             };
             for timer in current
                 .into_iter()
@@ -94,6 +121,9 @@ impl HeldRecords {
                 step.dropped.add(timer, action);
             }
             step.commands.entries.push((target, command));
+            if step.unit.hold_bytes() >= STEP_BYTES_MAX {
+                break;
+            }
         }
         Ok(if step.commands.entries.is_empty() {
             NextStep::Marker
@@ -102,65 +132,49 @@ impl HeldRecords {
         })
     }
 
-    /// Returns whether the record of a key is the occurrence from which an upsert has taken over, or the key still has no record.
-    fn is_planned_from(
-        &self,
-        key: &[u8],
-        upsert: &Command,
-        current: Option<&TimerEntry>,
-    ) -> Result<bool, AppendError> {
-        if current.map(|timer| timer.key.id) != upsert.named.map(|(id, _)| id) {
-            return Ok(false);
-        }
-        let keyed = self.keys.get(self.key, key).map_err(refused)?;
-        Ok(current.is_none() || keyed.is_some_and(|keyed| keyed.repeats))
-    }
-
-    /// Plans an upsert as if it arrived now. If that gives another occurrence, the step holds it in place of the upsert's record.
+    /// Plans an upsert again. If that gives another occurrence, the step holds it in place of the upsert's record, and it is returned.
     fn plan_again(
         &self,
         state: &HeldState,
-        (key, command): (&Bytes, &mut Command),
-        current: Option<&TimerEntry>,
+        upsert: &OutdatedUpsert<'_>,
         step: &mut SettlingStep,
         (config, now): (&TopicConfig, TimestampMs),
-    ) -> Result<(), AppendError> {
-        let Some(own) = state.transactional.find(ScheduleId(command.offset.0)) else {
-            return Ok(());
+    ) -> Result<Option<Successor>, AppendError> {
+        let Some(own) = state.transactional.find(upsert.own) else {
+            return Ok(None);
         };
         let mut loader = Loader::new(self);
         let Some(record) = loader.read_if_whole(own)? else {
-            return Ok(());
+            return Ok(None);
         };
         let Ok(Some((schedule, planned))) = record.recurring(&config.zones) else {
-            return Ok(());
+            return Ok(None);
         };
-        let previous = current
-            .map(|timer| loader.read_if_whole(timer))
-            .transpose()?;
-        let previous = previous.flatten().and_then(|it| Previous::of(&it, config));
-        // A delay of the upsert has postponed its first occurrence.
-        let postponed_to =
-            (!schedule.has_ended(planned.state)).then_some(planned.state.planned - 1);
-        let after = (now.0 + AHEAD_MS).max(postponed_to.unwrap_or(0));
-        let Ok(first) = first_occurrence(&schedule, after, now.0) else {
-            return Ok(());
+        let previous = upsert.current.map(|timer| loader.read_if_whole(&timer));
+        let previous = (previous.transpose()?.flatten()).and_then(|it| Previous::of(&it, config));
+        let before_first = upsert.first_ms.saturating_sub(1);
+        let (after, fired_to) = match upsert.outdated {
+            Outdated::Ended => (before_first, 0),
+            Outdated::Running => (before_first.max(now.0 + AHEAD_MS), state.fired_up_to(now)),
         };
-        let times = (now, state.fired_up_to(now));
-        let next = self
-            .plan_upsert((&schedule, first), previous.as_ref(), config, times)
-            .held;
-        if next != planned {
-            let bytes = encoded(&record.record);
-            let stored = RecordRef::read(&bytes).map_err(refused)?;
-            (step.unit.hold_occurrence(&stored, key, next)).map_err(refused)?;
-            step.dropped.add(*own, CancelAction::Replaced);
-            command.successor = Successor::HeldAgain {
-                id: ScheduleId(0),
-                due: DueTime(next.due),
-            };
+        let first = schedule.first_or_ending(after, now.0);
+        let next = self.plan_upsert(
+            (&schedule, first),
+            previous.as_ref(),
+            config,
+            (now, fired_to),
+        );
+        if next.held == planned {
+            return Ok(None);
         }
-        Ok(())
+        let bytes = encoded(&record.record);
+        let stored = RecordRef::read(&bytes).map_err(refused)?;
+        (step.unit.hold_occurrence(&stored, upsert.key, next.held)).map_err(refused)?;
+        step.dropped.add(*own, CancelAction::Replaced);
+        Ok(Some(Successor::HeldAgain {
+            id: ScheduleId(0),
+            due: DueTime(next.held.due),
+        }))
     }
 }
 

@@ -182,7 +182,7 @@ impl HeldState {
     }
 
     /// Ends a producer's transaction, whose marker has the time `at` and ends at `end`. A commit keeps its held records until they are due;
-    /// an abort drops them and its commands. Returns whether any records can fire now that could not before.
+    /// an abort drops them and its commands. Returns whether the fire loop must look at the records.
     pub fn end_transaction(
         &mut self,
         producer_id: i64,
@@ -191,8 +191,9 @@ impl HeldState {
         end: Offset,
     ) -> bool {
         let committed = self.transactional.end(producer_id, kind, at);
-        let mut has_records = !committed.is_empty();
         self.hold(end, committed);
+        // A step of the commit can have held records, too.
+        let mut has_records = self.uncommitted.next_end().is_some();
         for id in self.commands.end(producer_id) {
             if let Some(entry) = self.stalled.remove(&id) {
                 self.timers.insert(entry);

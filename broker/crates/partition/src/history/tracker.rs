@@ -115,8 +115,9 @@ impl<'a> Tracker<'a> {
             let dropped = self.wanted.held.remove(&id).flatten();
             if change.action == CancelAction::Cancelled {
                 self.push(time, id, cancel_of(&unit.request_id));
-            } else if let Some(events) =
-                (dropped.as_ref()).and_then(|old| self.continuation(old, successor.as_ref(), time))
+            } else if !unit.settles_replacement
+                && let Some(events) = (dropped.as_ref())
+                    .and_then(|old| self.continuation(old, successor.as_ref(), time))
             {
                 is_continued = true;
                 for kind in events {

@@ -4,6 +4,7 @@ mod ahead;
 mod clock;
 mod commands;
 mod commands_model;
+mod competing_upserts;
 mod copied_forward;
 mod crowded;
 mod ended;

@@ -12,7 +12,7 @@ use scheduler::TimerKey;
 use storage::units::ScheduleId;
 use tonic::Status;
 
-use super::{Service, blocking, filter::Filter};
+use super::{Service, blocking::blocking, filter::Filter};
 use crate::grpc::{conversions::to_i64, errors::held_status};
 
 /// The timers of the first step, which is short because its records may be due soon, and of later ones, which take 14 MB. Each step reads the

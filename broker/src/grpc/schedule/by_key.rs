@@ -19,7 +19,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
 use super::{
-    blocking,
+    blocking::blocking,
     filter::Filter,
     markers, placement,
     recurrence::{headers, times_limit, to_message},

@@ -20,7 +20,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::{Code, Status};
 use tracing::info;
 
-use super::{blocking, filter::Filter};
+use super::{blocking::blocking, filter::Filter};
 use crate::grpc::{
     conversions::{optional_wall_ms, timestamp, to_ms},
     errors::{held_status, invalid, status, unavailable},

@@ -11,7 +11,7 @@ use storage::units::{DueTime, TimestampMs};
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
-use super::{blocking, markers};
+use super::{blocking::blocking, markers};
 use crate::grpc::{
     conversions::{optional_wall_ms, timestamp, to_i64},
     errors::invalid,

@@ -13,7 +13,7 @@ use tokio::sync::OwnedSemaphorePermit;
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
-use super::{blocking, by_key::stored_key, markers};
+use super::{blocking::blocking, by_key::stored_key, markers};
 use crate::grpc::{conversions::timestamp, errors::invalid, lookup, pages};
 
 /// Reads the logs of the partitions, one after the other. `turn` limits the histories that are read at the same time.

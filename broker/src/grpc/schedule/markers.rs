@@ -17,7 +17,7 @@ use partition::{Partition, held::HeldError};
 use tokio::time::{Instant, timeout, timeout_at};
 use tonic::Status;
 
-use super::blocking;
+use super::blocking::blocking;
 use crate::grpc::errors::unavailable;
 
 const MARKERS_TIMEOUT: Duration = Duration::from_secs(8);

@@ -1,5 +1,6 @@
 //! `ScheduleService`: lists, cancels and reschedules held records, and manages recurring schedules. [`partition`] does the work.
 
+mod blocking;
 mod bulk_cancel;
 mod by_key;
 mod copy;
@@ -22,7 +23,6 @@ use futures::Stream;
 use kafka_compat::record_headers::DELIVER_BY;
 use partition::KeyChange;
 use partition::held::{
-    HeldError,
     change_request::{Change, Outcome},
     firing_order::Position,
     read::Held,
@@ -33,13 +33,14 @@ use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use tonic::{Code, Request, Response, Status};
 
+use self::{
+    blocking::blocking,
+    filter::Filter,
+    page::{message, page},
+};
 pub(super) use self::{
     counts::{add_counts, compacted, watch, watch_interval},
     key_pages::KeyPosition,
-};
-use self::{
-    filter::Filter,
-    page::{message, page},
 };
 use super::{
     access::caller_of,
@@ -86,13 +87,6 @@ impl Service {
     fn now(&self) -> TimestampMs {
         self.broker.now()
     }
-}
-
-async fn blocking<T: Send + 'static>(
-    task: impl FnOnce() -> Result<T, HeldError> + Send + 'static,
-) -> Result<T, Status> {
-    let done = super::run_blocking(task).await?;
-    done.map_err(|error| held_status(&error))
 }
 
 impl ScheduleService for Service {

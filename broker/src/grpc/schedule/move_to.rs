@@ -12,7 +12,9 @@ use storage::units::DueTime;
 use tonic::{Code, Status};
 
 use super::{
-    Service, already_delivered, blocking, by_key, not_found,
+    Service, already_delivered,
+    blocking::blocking,
+    by_key, not_found,
     record_name::{NamesRecord, only_name},
 };
 use crate::grpc::{

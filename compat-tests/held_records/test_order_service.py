@@ -62,7 +62,8 @@ def place_and_pay(bootstrap: str, rng: random.Random) -> None:
     """Sends the events. Some payments come at once, and some too late."""
     events = [(number / ORDERS_PER_S, 0, str(number)) for number in range(ORDERS)]
     events += [(at + rng.choice([0, rng.uniform(0, DELAY_S + 1)]), 1, order) for at, _, order in events if rng.random() < PAID_SHARE]
-    client, began = producer(bootstrap, **PATIENT), time.monotonic()
+    client = producer(bootstrap, **PATIENT)
+    began = time.monotonic()
     for at, is_paid, order in sorted(events):
         while (left_s := began + at - time.monotonic()) > 0:
             client.poll(left_s)
@@ -116,7 +117,9 @@ def test_each_unpaid_order_times_out_once(cluster: Cluster, scratch: Path, langu
     for topic in ("orders", "timeouts"):
         create_topic(cluster.bootstrap, topic, PARTITIONS)
     service = Process(SERVICE, command_of(language, cluster.bootstrap, scratch), scratch / "service.log")
-    commits, rng, kills = Commits(cluster.bootstrap), random.Random(SEED), Counter[str]()
+    commits = Commits(cluster.bootstrap)
+    rng = random.Random(SEED)
+    kills: Counter[str] = Counter()
 
     def has_processed(ends: list[int]) -> bool:
         if not service.running():

@@ -10,7 +10,6 @@ mod visible;
 use bytes::Bytes;
 use common::effect::Effect;
 use kafka_protocol::indexmap::IndexMap;
-use recurrence::Schedule;
 use storage::{
     batch::{BatchHeader, BatchView, HEADER_LEN},
     frame::{CancelTarget, Hold, Holds},
@@ -18,10 +17,13 @@ use storage::{
     units::{DueTime, ScheduleId, TimestampMs},
 };
 
-pub use self::report::{BatchReport, Placement};
 use self::{
     command::Command, kept_headers::copy_headers, refused::Refused, timing::Timing,
     visible::VisibleRecords,
+};
+pub use self::{
+    report::{BatchReport, Placement},
+    timing::Upsert,
 };
 use crate::{
     message_ids::{MessageId, MessageIdHash},
@@ -55,23 +57,6 @@ pub struct HeldBatch {
     pub set_aside: Option<String>,
     /// The number of records that are dropped because of a copied deadline.
     pub late_copies: u64,
-}
-
-/// A recurring schedule in a produced batch.
-#[derive(Debug)]
-pub struct Upsert {
-    /// The place of its record in the batch.
-    pub offset_delta: i32,
-    /// The schedule key.
-    pub key: Bytes,
-    /// The schedule.
-    pub schedule: Schedule,
-    /// The occurrence that is held if the schedule is new.
-    pub first: recurrence::Held,
-    /// The time at which a pulled record was sent to its inbox. The upsert acts as if it had arrived then.
-    pub sent_ms: Option<i64>,
-    /// Whether an earlier record of the batch has ended the schedule that the key had.
-    pub begins_anew: bool,
 }
 
 /// The result of [`split`].

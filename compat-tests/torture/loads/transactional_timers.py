@@ -85,7 +85,8 @@ class TransactionalTimers(Load):
 
     def send_command(self, p: Producer, rng: random.Random, witness: str | None) -> None:
         """Holds a timer, or cancels one by its key or its id."""
-        value, choice = str(next(self.numbers)), rng.random()
+        value = str(next(self.numbers))
+        choice = rng.random()
         command = Command(Sent(value, time.time()), rng.randrange(KEYS), witness)
         acked = [recent for recent in self.commands[-30:] if recent.due_ms and recent.sent.offset is not None]
         if choice < 0.15 and acked:

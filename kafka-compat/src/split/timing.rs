@@ -1,5 +1,6 @@
 //! Decides when a produced record is due: at its time, later within its spread, or at the first occurrence of its schedule.
 
+use bytes::Bytes;
 use common::headers::PULLED_FROM;
 use recurrence::{AHEAD_MS, Held, Schedule, offset_within};
 use storage::{batch::BatchHeader, record::RecordRef, units::DueTime};
@@ -29,8 +30,25 @@ pub(super) enum Timing {
 pub(super) struct Recurring {
     pub(super) schedule: Schedule,
     pub(super) first: Held,
-    /// See [`Upsert::sent_ms`](super::Upsert::sent_ms).
+    /// See [`Upsert::sent_ms`].
     pub(super) sent_ms: Option<i64>,
+}
+
+/// A recurring schedule in a produced batch.
+#[derive(Debug)]
+pub struct Upsert {
+    /// The place of its record in the batch.
+    pub offset_delta: i32,
+    /// The schedule key.
+    pub key: Bytes,
+    /// The schedule.
+    pub schedule: Schedule,
+    /// The occurrence that is held if the schedule is new.
+    pub first: recurrence::Held,
+    /// The time at which a pulled record was sent to its inbox. The upsert acts as if it had arrived then.
+    pub sent_ms: Option<i64>,
+    /// Whether an earlier record of the batch has ended the schedule that the key had.
+    pub begins_anew: bool,
 }
 
 /// Returns when a record of a batch is due.

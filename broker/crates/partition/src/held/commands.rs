@@ -1,6 +1,6 @@
 //! The commands of open transactions: cancels, and records with schedule keys (ADR 42).
 //!
-//! A command *names* the held record that its commit drops. That record is not fired meanwhile, and no other command changes the record of its key.
+//! A command *names* the held record that its commit drops. That record is not fired meanwhile, and commands outside transactions wait for its key.
 //! A transaction has one command for each target, the last one, so its commands can be settled in any order. Of the commands that several
 //! transactions have for one key, the last in the log wins, whichever transaction commits first.
 
@@ -27,7 +27,7 @@ struct OfTransaction {
     outdated: BTreeMap<CancelTarget, Outdated>,
 }
 
-/// What an earlier transaction has done to the key of an upsert.
+/// The change that an earlier transaction has made to the key of an upsert.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Outdated {
     /// It has ended the schedule, and nothing was delivered since the upsert arrived.

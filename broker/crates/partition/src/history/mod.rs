@@ -66,11 +66,11 @@ pub enum EventKind {
 /// An entry of a history.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Event {
-    /// When it has happened. For a produced record, this is the timestamp of its batch.
+    /// The time of the event. For a produced record, this is the timestamp of its batch.
     pub time: TimestampMs,
     /// The record.
     pub id: ScheduleId,
-    /// What has happened.
+    /// The kind of the event.
     pub kind: EventKind,
     /// Whether it belongs to a transaction that has no marker yet.
     pub is_undecided: bool,

@@ -1,4 +1,4 @@
-//! Enumerates what another transaction can do to the key of an upsert that is not committed yet.
+//! Enumerates the changes that another transaction can make to the key of an upsert that is not committed yet.
 
 use std::ops::ControlFlow;
 

@@ -73,6 +73,7 @@ def steps_of_chronos(broker: Chronos, count: int) -> Steps:
         "hold by key": lambda: hold(broker, "reminders", count),
         "replace by key": lambda: hold(broker, "reminders", count),
         "find one by its record key": lambda: expect(f'"key":"{SOUGHT}"', schedule("list", "--key", SOUGHT)),
+        "history of one key": lambda: expect('"event":"replaced"', schedule("history", "--schedule-key", SOUGHT)),
         "cancel all": lambda: expect(f'"cancelled":{count},', schedule("cancel", "--all")),
     }
 

@@ -44,7 +44,7 @@ pub struct Upsert {
     /// The schedule.
     pub schedule: Schedule,
     /// The occurrence that is held if the schedule is new.
-    pub first: recurrence::Held,
+    pub first: Held,
     /// The time at which a pulled record was sent to its inbox. The upsert acts as if it had arrived then.
     pub sent_ms: Option<i64>,
     /// Whether an earlier record of the batch has ended the schedule that the key had.

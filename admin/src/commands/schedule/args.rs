@@ -188,16 +188,11 @@ pub struct Reschedule {
 
 /// Checks the first word of `reschedule`. With a schedule key, that is the time.
 fn id_or_time(word: &str) -> Result<String, String> {
-    match word.parse::<When>() {
-        Ok(_) => Ok(word.to_owned()),
-        Err(why)
-            if word.starts_with(|first: char| first.is_ascii_digit() || "+-".contains(first)) =>
-        {
-            schedule_id(word)
-                .map(|_| word.to_owned())
-                .map_err(|_| why.to_string())
-        }
-        Err(_) => schedule_id(word).map(|_| word.to_owned()),
+    match (schedule_id(word), word.parse::<When>()) {
+        (Err(no_id), Err(no_time)) => Err(format!(
+            "{no_id}\nafter --schedule-key, this is the time: {no_time}"
+        )),
+        _ => Ok(word.to_owned()),
     }
 }
 

@@ -148,6 +148,7 @@ impl Units {
                     }
                 }
                 Outcome::Aborted => {}
+                Outcome::Open if unit.values.is_empty() => {}
                 Outcome::Open => _ = open.get_or_insert(unit.base),
             }
         }

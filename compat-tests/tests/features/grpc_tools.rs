@@ -426,6 +426,10 @@ async fn held(caller: &Caller<'_>) {
     );
     let result = &cancelled["outcomes"][0]["result"];
     assert_eq!(*result, "CANCEL_RESULT_CANCELLED", "{cancelled}");
+    let second = json!({"topic": "t", "partitions": [0], "scheduleId": "1"});
+    let history = caller.ask("ScheduleService/GetScheduleHistory", second);
+    let last = &history["events"][1]["kind"];
+    assert_eq!(*last, "SCHEDULE_EVENT_KIND_CANCELLED", "{history}");
     let third = json!({"name": names[2]});
     caller.ask("ScheduleService/DeliverScheduledMessageNow", third);
     let filter = json!({"topic": "t", "deliverBefore": "2099-01-01T00:00:00Z"});

@@ -196,13 +196,17 @@ def test_markup_stays_text(cluster: Cluster, browser: Browser, name: str) -> Non
     rows(cluster, "group", "seek", MARKUP, "-t", name, "--to", "earliest")
     first, schedule, group = {"partition": 0, "offset": 0}, {"schedule-key": MARKUP}, {"group": MARKUP}
     pages = [("topic", {}), ("topic", {"key": MARKUP}), ("topic", {"tab": "groups"}), ("record", first), ("produce", {**first, "source": "record"})]
-    pages += [("held", {}), ("held-record", {"partition": 0, "id": 1}), ("schedules", {}), ("schedule", schedule), ("pause", schedule), ("history", schedule)]
+    pages += [("held", {}), ("held-record", {"partition": 0, "id": 1}), ("schedules", {}), ("schedule", schedule), ("pause", schedule)]
     pages += [("topics", {"prefix": name}), ("groups", {}), ("group", group), ("delete-group", group), ("topic", {"topic": MARKUP}), ("held", {"topic": MARKUP})]
+    injected = "[window.injected, document.querySelectorAll('#injected, main script, main img').length]"
     with window(browser, cluster.nodes[0].http) as page:
         for path, query in pages:
             page.goto(f"{path}?{urlencode({'topic': name, **query})}")
             assert MARKUP[:60] in (page.locator("main").text_content() or ""), path
-            assert page.evaluate("[window.injected, document.querySelectorAll('#injected, main script, main img').length]") == [None, 0], path
+            assert page.evaluate(injected) == [None, 0], path
+        page.goto(f"history?{urlencode({'topic': name, **schedule})}")
+        assert page.get_by_label("Schedule key").input_value() == MARKUP
+        assert page.evaluate(injected) == [None, 0]
         page.goto(f"record?topic={name}&partition=0&offset=0")
         click(page, "Produce again")
         run_in_bash(cluster, review(page))

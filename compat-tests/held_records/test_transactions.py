@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 from confluent_kafka import KafkaException, Producer
+from confluent_kafka.admin import NewTopic
 
 from harness.clients import create_topic, producer
 from harness.cluster import Cluster
@@ -82,6 +83,28 @@ def test_an_open_transaction_delays_only_its_own_keys(cluster: Cluster, name: st
     client.commit_transaction(WAIT_S)
     assert not later.flush(WAIT_S)
     assert not held(cluster, name) and len(records(cluster, name)) == 1
+
+
+def test_a_command_that_waits_for_a_transaction_doubles_no_record_of_another_partition(cluster: Cluster, name: str) -> None:
+    first, second, frozen = cluster.nodes
+    client = transactional(cluster.bootstrap, name)
+    cluster.admin.create_topics([NewTopic(name, 2, replica_assignment=[[first.number, frozen.number], [second.number, frozen.number]])])[name].result(WAIT_S)
+    later = producer(cluster.bootstrap, **{"request.timeout.ms": 200, "socket.timeout.ms": 1000, "batch.num.messages": 1})
+    for partition in range(2):
+        later.produce(name, "known", partition=partition)
+    assert not later.flush(WAIT_S)
+    begin(client, name, ("held", {KEY: "k", AFTER: "1h"}))
+    frozen.freeze()
+    try:
+        later.produce(name, "appended and not acked", partition=1)
+        later.produce(name, "", partition=0, headers={KEY: "k", CANCEL: "key"})
+        later.produce(name, "behind the cancel", partition=0)
+        assert later.flush(2.5) == 3
+    finally:
+        frozen.thaw()
+    client.commit_transaction(WAIT_S)
+    assert not later.flush(WAIT_S)
+    assert sorted(record.value() for record in records(cluster, name, 2)) == [b"appended and not acked", b"behind the cancel", b"known", b"known"]
 
 
 def test_an_operator_ends_a_transaction_and_its_record_is_delivered(cluster: Cluster, name: str) -> None:

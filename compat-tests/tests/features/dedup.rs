@@ -30,7 +30,7 @@ use rdkafka::{
 const TIMEOUT: Duration = Duration::from_secs(10);
 const INVALID_RECORD: i16 = 87;
 const REQUEST_TIMED_OUT: i16 = 7;
-const OUT_OF_ORDER_SEQUENCE_NUMBER: i16 = 45;
+const NOT_ENOUGH_REPLICAS: i16 = 19;
 
 /// The id, the epoch and the next sequence number of a producer.
 type ProducerState = Option<(i64, i16, i32)>;
@@ -441,7 +441,7 @@ async fn a_first_batch_that_waits_in_vain_for_a_transaction_is_not_overtaken() {
     };
     let (first, second) = (("first", Some("x"), None), ("second", None, None));
     assert_eq!(send(0, first), Some(REQUEST_TIMED_OUT));
-    assert_eq!(send(1, second), Some(OUT_OF_ORDER_SEQUENCE_NUMBER));
+    assert_eq!(send(1, second), Some(NOT_ENOUGH_REPLICAS));
     producer.abort_transaction(TIMEOUT).unwrap();
     assert_eq!([send(0, first), send(1, second)], [Some(0), Some(0)]);
     assert_eq!(values(&broker, "t"), pairs(&[(2, "first"), (3, "second")]));

@@ -25,7 +25,7 @@ pub enum AppendError {
         /// The sequence that would have followed.
         expected: i32,
     },
-    /// A batch skips sequences, and its producer has appended nothing in this leader epoch. The producer should send its batches again, in order.
+    /// A batch skips sequences whose batches can still arrive. The producer should send its batches again, in order.
     #[error(
         "producer {producer_id} sent sequence {sequence} to a leader that lacks the batches before it"
     )]

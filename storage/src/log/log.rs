@@ -226,10 +226,7 @@ impl Log {
 
     /// Notes that a batch was refused with an error after which its producer sends it again. Later batches of the producer must not be appended before it.
     pub fn expect_retry(&self, header: &BatchHeader) {
-        let writer = &mut *self.writer();
-        writer
-            .sequence_gaps
-            .expect_retry(&writer.state.producers, header);
+        self.writer().sequence_gaps.expect_retry(header);
     }
 
     /// Returns a guard for a producer's first batch of a transaction; `None` if a transaction of this epoch is already open here. The caller then

@@ -1,11 +1,10 @@
 //! Keeps a later batch of a producer from overtaking an earlier one that the producer will send again (ADR 14).
 //!
-//! The log accepts any sequence of a producer that it does not know. If that is not the first batch, librdkafka reports the earlier ones as delivered, and
-//! they are lost. Two things prevent that:
-//! - If this log has refused the earlier batch, later ones are out of order, as those of a known producer are.
-//! - In a cluster, the earlier batch may have gone to another leader, or may have arrived before this node began to lead. So a batch that skips sequences is
-//!   refused once, with an error after which producers retry in order. That also applies to a known producer: if its batch were out of order, librdkafka
-//!   would send all unanswered batches in a new producer epoch, and those that the log has would be there twice.
+//! Both of Kafka's answers to the later batch do harm. If the log accepts it from an unknown producer, librdkafka reports the earlier ones as delivered,
+//! and they are lost. If it is out of order, librdkafka sends the unanswered batches of all partitions in a new producer epoch, and those that a log has
+//! are there twice. So while the earlier batch can be expected, the later one gets an error after which producers retry in order:
+//! - This log has refused the earlier batch for the moment.
+//! - In a cluster, the earlier batch may have gone to another leader, or may have arrived before this node began to lead.
 
 use foldhash::{HashMap, HashSet};
 
@@ -20,6 +19,8 @@ use crate::{
 
 /// The most batches of each kind that are remembered.
 const BATCHES_MAX: usize = 10_000;
+/// After so many later batches, the producer has given up the refused one. That is enough for two connections with five batches in flight.
+const LATER_BATCHES_MAX: u8 = 10;
 
 /// The refused batches of the current leader epoch.
 #[derive(Debug, Default)]
@@ -28,8 +29,20 @@ pub(crate) struct SequenceGaps {
     epoch_start: Option<Offset>,
     /// Producer id, producer epoch and first sequence of the batches that have skipped sequences.
     skipping: HashSet<(i64, i16, i32)>,
-    /// Producer epoch and first sequence of the batch that an unknown producer has to send again, by producer id.
-    awaited: HashMap<i64, (i16, i32)>,
+    /// The batches that each producer has to send again, by producer id.
+    awaited: HashMap<i64, Awaited>,
+}
+
+/// The batches of one producer that were refused for the moment.
+#[derive(Debug)]
+struct Awaited {
+    epoch: i16,
+    /// The base sequence of the earliest batch.
+    first: i32,
+    /// The base sequence of the latest batch.
+    last: i32,
+    /// How many later batches have arrived since the last refusal.
+    later_batches: u8,
 }
 
 impl SequenceGaps {
@@ -42,21 +55,28 @@ impl SequenceGaps {
     }
 
     /// Notes a batch that its producer will send again.
-    pub(crate) fn expect_retry(&mut self, producers: &Producers, header: &BatchHeader) {
-        if !header.has_producer_id() || producers.last_offset(header.producer_id).is_some() {
+    pub(crate) fn expect_retry(&mut self, header: &BatchHeader) {
+        if !header.has_producer_id() {
             return;
         }
         if self.awaited.len() == BATCHES_MAX {
             self.awaited.clear();
         }
-        let (epoch, sequence) = (header.producer_epoch, header.base_sequence);
-        let awaited = self
-            .awaited
-            .entry(header.producer_id)
-            .or_insert((epoch, sequence));
-        if epoch > awaited.0 || epoch == awaited.0 && sequence < awaited.1 {
-            *awaited = (epoch, sequence);
+        let mut refused = Awaited {
+            epoch: header.producer_epoch,
+            first: header.base_sequence,
+            last: header.base_sequence,
+            later_batches: 0,
+        };
+        match self.awaited.get(&header.producer_id) {
+            Some(known) if known.epoch > refused.epoch => return,
+            Some(known) if known.epoch == refused.epoch => {
+                refused.first = refused.first.min(known.first);
+                refused.last = refused.last.max(known.last);
+            }
+            _ => {}
         }
+        self.awaited.insert(header.producer_id, refused);
     }
 
     /// Returns an error if a batch of a client may have overtaken an earlier one. `verdict` is that of the producer's state.
@@ -84,10 +104,7 @@ impl SequenceGaps {
                 self.refuse_once(header)?;
             }
         }
-        if matches!(verdict, Ok(Verdict::Append)) && !self.awaited.is_empty() {
-            self.check_awaited(header)?;
-        }
-        Ok(())
+        self.check_awaited(producers, header, verdict)
     }
 
     fn refuse_once(&mut self, header: &BatchHeader) -> Result<(), AppendError> {
@@ -106,19 +123,41 @@ impl SequenceGaps {
         })
     }
 
-    fn check_awaited(&mut self, header: &BatchHeader) -> Result<(), AppendError> {
+    fn check_awaited(
+        &mut self,
+        producers: &Producers,
+        header: &BatchHeader,
+        verdict: &Result<Verdict, AppendError>,
+    ) -> Result<(), AppendError> {
         let (producer_id, sequence) = (header.producer_id, header.base_sequence);
-        if let Some(&(epoch, expected)) = self.awaited.get(&producer_id)
-            && epoch == header.producer_epoch
-            && sequence > expected
-        {
-            return Err(AppendError::OutOfOrderSequence {
+        let Some(awaited) = self.awaited.get_mut(&producer_id) else {
+            return Ok(());
+        };
+        let is_same_epoch = awaited.epoch == header.producer_epoch;
+        let expected = match verdict {
+            Err(AppendError::OutOfOrderSequence { expected, .. }) => *expected,
+            Ok(Verdict::Append) if producers.last_offset(producer_id).is_none() => awaited.first,
+            Ok(_) => sequence,
+            Err(_) => return Ok(()),
+        };
+        if is_same_epoch && sequence > expected {
+            if awaited.later_batches == LATER_BATCHES_MAX {
+                return Err(AppendError::OutOfOrderSequence {
+                    producer_id,
+                    sequence,
+                    expected,
+                });
+            }
+            awaited.later_batches += 1;
+            return Err(AppendError::SequenceGap {
                 producer_id,
                 sequence,
-                expected,
             });
         }
-        self.awaited.remove(&producer_id);
+        let is_last = header.producer_epoch > awaited.epoch || sequence >= awaited.last;
+        if verdict.is_ok() && is_last {
+            self.awaited.remove(&producer_id);
+        }
         Ok(())
     }
 }

@@ -27,6 +27,13 @@ fn send(log: &Log, sequences: &[i32]) -> Vec<&'static str> {
     sequences.iter().map(send).collect()
 }
 
+/// Notes that the batches with these sequences were refused for the moment.
+fn refuse(log: &Log, sequences: &[i32]) {
+    for sequence in sequences {
+        log.expect_retry(&idempotent(1, *sequence, &["a"]).frames[0].header);
+    }
+}
+
 #[test]
 fn the_first_batch_of_a_producer_is_not_lost_if_later_ones_arrive_before_it() {
     for epoch in [0, 1] {
@@ -67,9 +74,36 @@ fn a_producer_that_has_appended_under_this_leader_is_treated_as_in_kafka() {
 fn a_single_node_accepts_any_first_sequence_unless_it_has_refused_an_earlier_one() {
     assert_eq!(send(&open(&empty_disk()), &[7, 9]), ["new", "out of order"]);
     let log = open(&empty_disk());
-    for refused in [0, 1] {
-        log.expect_retry(&idempotent(1, refused, &["a"]).frames[0].header);
-    }
-    assert_eq!(send(&log, &[2, 1]), ["out of order", "out of order"]);
+    refuse(&log, &[0, 1]);
+    assert_eq!(send(&log, &[2, 1]), ["retry", "retry"]);
     assert_eq!(send(&log, &[0, 1, 2]), ["new", "new", "new"]);
+}
+
+#[test]
+fn a_producer_keeps_its_epoch_for_as_long_as_it_retries_a_refused_batch() {
+    let log = leader_with(0, &[0]);
+    for _ in 0..20 {
+        refuse(&log, &[1, 2]);
+        assert_eq!(send(&log, &[3, 4, 5]), ["retry"; 3]);
+    }
+    assert_eq!(send(&log, &[1, 3]), ["new", "retry"]);
+    assert_eq!(send(&log, &[2, 3, 5]), ["new", "new", "out of order"]);
+}
+
+#[test]
+fn a_producer_that_gives_up_a_refused_batch_is_out_of_order_in_the_end() {
+    for stored in [&[][..], &[0]] {
+        let log = open(&empty_disk());
+        send(&log, stored);
+        refuse(&log, &[1]);
+        assert_eq!(send(&log, &[2; 10]), ["retry"; 10]);
+        assert_eq!(send(&log, &[2; 2]), ["out of order"; 2]);
+    }
+}
+
+#[test]
+fn the_refused_retry_of_a_stored_batch_delays_nothing() {
+    let log = leader_with(0, &[0, 1]);
+    refuse(&log, &[1]);
+    assert_eq!(send(&log, &[2, 4]), ["new", "out of order"]);
 }

@@ -85,6 +85,7 @@ def test_an_open_transaction_delays_only_its_own_keys(cluster: Cluster, name: st
     assert not held(cluster, name) and len(records(cluster, name)) == 1
 
 
+@pytest.mark.cluster(["cluster.session.timeout.ms=20000"])
 def test_a_command_that_waits_for_a_transaction_doubles_no_record_of_another_partition(cluster: Cluster, name: str) -> None:
     first, second, frozen = cluster.nodes
     client = transactional(cluster.bootstrap, name)

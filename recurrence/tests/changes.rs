@@ -219,6 +219,19 @@ fn the_count_moves_with_a_running_schedule_and_other_times_follow_an_ended_one()
 }
 
 #[test]
+fn the_count_restarts_only_if_the_times_and_the_limit_change_together() {
+    for (changed, expected) in [
+        (schedule("0 10 * * *"), 2),
+        (counted("0 9 * * *", 5), 2),
+        (counted("0 10 * * *", 5), 0),
+    ] {
+        let mut key = Key::with(&schedule("0 9 * * *"));
+        key.run_until(2 * DAY).upsert(&changed);
+        assert_eq!(key.stored.unwrap().1.state.delivered, expected);
+    }
+}
+
+#[test]
 fn a_later_start_begins_an_ended_schedule_anew() {
     let starting = |start: i64| Schedule {
         start: Some(T0 + start),

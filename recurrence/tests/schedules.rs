@@ -247,7 +247,7 @@ fn an_upsert_takes_over_the_occurrence_the_count_and_the_pause() {
     let other = upsert(&schedule("30 * * * *"), paused, "01-01 10:10").state;
     assert_eq!(
         (other.planned, other.delivered, other.is_paused),
-        (at("01-01 10:30"), 0, true)
+        (at("01-01 10:30"), 1, true)
     );
 
     let later = Schedule {

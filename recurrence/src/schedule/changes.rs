@@ -41,9 +41,7 @@ impl Schedule {
         // So is one with a new start that skips a time.
         let begins_anew =
             has_ended && self.start != previous.start && self.postponed_to(now).is_some();
-        if is_same && !begins_anew
-            || !has_ended && self.count.is_some() && self.count == previous.count
-        {
+        if is_same && !begins_anew || !has_ended && self.count == previous.count {
             first.delivered = old.delivered;
         }
         first.last = old.last;

@@ -8,6 +8,7 @@ pub mod record;
 pub mod shell;
 pub mod size;
 pub mod time;
+pub mod timer_line;
 
 use std::{
     io::{self, IsTerminal, Write},

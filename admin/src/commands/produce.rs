@@ -17,7 +17,10 @@ use clap::{
     Args,
     builder::{OsStringValueParser, PossibleValuesParser, TypedValueParser},
 };
-use common::partitioner::Partitioner;
+use common::{
+    header_values::{span_ms, time_ms},
+    partitioner::Partitioner,
+};
 use output::Format;
 use tokio::sync::mpsc;
 use uuid::Uuid;
@@ -31,10 +34,10 @@ use crate::{
         CANCEL, DELIVER_AFTER, DELIVER_AT, DELIVER_BY, DELIVER_SPREAD, MESSAGE_ID, REPEAT,
         SCHEDULE_KEY,
     },
-    time::{delay, fixed, now_ms},
+    time::{delay, fixed, now_ms, spoken},
 };
 
-const PARTITIONER: &str = "chronos.schedule.partitioner";
+pub(super) const PARTITIONER: &str = "chronos.schedule.partitioner";
 /// The most bytes and lines of the input that are sent together. The broker stores them with one sync.
 const READ_BYTES: usize = 256 << 10;
 const LINES_MAX: usize = 4_096;
@@ -59,7 +62,7 @@ pub struct ProduceArgs {
     #[arg(short, long)]
     pub partition: Option<i32>,
     /// The clients whose partitioner places the key [default: java if the topic requires it, with --schedule-key, and for cancels by key; otherwise librdkafka]
-    #[arg(long, value_name = "CLIENT", conflicts_with = "partition", value_parser = PossibleValuesParser::new(Partitioner::ALL.map(Partitioner::name)).try_map(|name| partitioner(&name)))]
+    #[arg(long, value_name = "CLIENT", conflicts_with = "partition", value_parser = partitioner_parser())]
     pub partitioner: Option<Partitioner>,
     /// A header; may be given several times
     #[arg(short = 'H', long, value_name = "NAME=VALUE", value_parser = OsStringValueParser::new().try_map(header))]
@@ -99,10 +102,28 @@ fn header(text: OsString) -> Result<(String, Vec<u8>), String> {
     parts.ok_or_else(|| format!("'{}' is not NAME=VALUE", String::from_utf8_lossy(&text)))
 }
 
-fn partitioner(name: &str) -> Result<Partitioner, String> {
-    let mut all = Partitioner::ALL.into_iter();
-    all.find(|partitioner| partitioner.name() == name)
-        .ok_or_else(|| "is not known".to_owned())
+/// Returns the parser of the option `--partitioner`.
+pub(super) fn partitioner_parser() -> impl TypedValueParser<Value = Partitioner> {
+    PossibleValuesParser::new(Partitioner::ALL.map(Partitioner::name)).try_map(|name| {
+        let mut all = Partitioner::ALL.into_iter();
+        all.find(|partitioner| partitioner.name() == name)
+            .ok_or("is not known")
+    })
+}
+
+/// Fails if a delay ends after the deadline. The node would ack such a record and drop it: it cannot tell a mistake from a slow producer.
+fn check_deadline(after: Option<&str>, deadline: Option<&str>, now_ms: i64) -> anyhow::Result<()> {
+    let delay_ms = after.and_then(|after| span_ms(after.as_bytes(), recurrence::duration_ms));
+    if let Some((delay_ms, deadline)) = delay_ms.zip(deadline.and_then(|at| time_ms(at.as_bytes())))
+    {
+        let too_early_ms = now_ms.saturating_add(delay_ms).saturating_sub(deadline);
+        ensure!(
+            too_early_ms <= 0,
+            "--deliver-by is {} before the record can be due, so it would never be delivered; set a later time, or a shorter --deliver-after",
+            spoken(too_early_ms)
+        );
+    }
+    Ok(())
 }
 
 /// Sends records that have the key and the headers of the options.
@@ -118,6 +139,11 @@ pub(super) async fn run(
     format: Format,
     mut args: ProduceArgs,
 ) -> anyhow::Result<ExitCode> {
+    check_deadline(
+        args.deliver_after.as_deref(),
+        args.deliver_by.as_deref(),
+        now_ms(),
+    )?;
     let mut producer = Producer::open(bootstrap, &args.topic, args.partition).await?;
     let has_key_option = args.schedule_key.is_some();
     add_options_as_headers(&mut args);
@@ -315,6 +341,16 @@ fn last_header<'a>(args: &'a ProduceArgs, name: &str) -> Option<&'a [u8]> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_deadline_before_the_end_of_the_delay_is_refused() {
+        let (now_ms, in_30m) = (1_800_000_000_000, Some("1800001800000"));
+        let why = check_deadline(Some("1h"), in_30m, now_ms).unwrap_err();
+        assert!(why.to_string().contains("is 30m before"), "{why}");
+        for after in [Some("30m"), Some("500"), None] {
+            check_deadline(after, in_30m, now_ms).unwrap();
+        }
+    }
 
     #[test]
     fn headers_and_lines_are_bytes() {

@@ -4,7 +4,10 @@ use std::{ffi::OsString, path::PathBuf, time::Duration};
 
 use clap::{Args, Subcommand};
 
-use super::{RecordChoice, Repeat, copy::CopyArgs, filter::Filter, place::schedule_id};
+use super::{
+    RecordChoice, Repeat, apply::ApplyArgs, copy::CopyArgs, filter::Filter, import::ImportArgs,
+    place::schedule_id,
+};
 use crate::{
     key_value::key_value,
     time::{When, span},
@@ -70,6 +73,13 @@ pub enum ScheduleCommand {
     },
     /// Undo cancels, or copy the held records of another node; it can be repeated within chronos.dedup.window.ms
     Copy(CopyArgs),
+    /// Print held records and schedules as JSON lines, which `import` reads
+    #[command(mut_arg("recurring", |arg| arg.help("Only recurring schedules")), mut_arg("partition", |arg| arg.help("A partition; may be given several times")))]
+    Export(Filter),
+    /// Hold the timers of a file; it can be repeated within chronos.dedup.window.ms
+    Import(ImportArgs),
+    /// Create and change recurring schedules as a file says, and print the difference
+    Apply(ApplyArgs),
     /// Change the delivery time of a held record
     Reschedule(Reschedule),
     /// Deliver a held record now

@@ -201,10 +201,7 @@ async fn by_filter(
 fn new_request(format: Format, filter: &Filter, is_silent: bool) -> String {
     let id = super::copy::new_request_id();
     if !is_silent && format.is_for_people() {
-        output::warn(&format!(
-            "to undo this: chronosctl schedule copy -t {} --request {id}",
-            filter.topic
-        ));
+        output::warn(&super::copy::undo_hint("this", &filter.topic, &id));
     }
     id
 }

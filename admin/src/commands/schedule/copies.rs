@@ -1,33 +1,28 @@
 //! Sends the requests of `CopyScheduledMessages`, and adds up their results.
 
-use std::{collections::HashMap, process::ExitCode, time::Duration};
+use std::{collections::HashMap, process::ExitCode};
 
-use anyhow::{Context, ensure};
+use anyhow::{Context, bail, ensure};
 use clap::ValueEnum;
 use output::Format;
 use prost::Message;
 use proto::admin::v1::{self as pb, copy_scheduled_messages_request::Source};
 use serde::Serialize;
-use tokio::time::{Instant, sleep};
-use tonic::Code;
 
-use super::{client::Client, other_node::OtherNode};
+use super::{
+    client::Client, other_node::OtherNode, place::chosen_partitions, request_limits::Size,
+    retry::call_retried,
+};
 use crate::{
     grpc,
     record_headers::{COPIED_ID, MESSAGE_ID},
     time::millis,
 };
 
-/// The limits of a request: its records and their headers, and the bytes of a key or value.
-const ENTRIES_MAX: usize = 1_000;
-const FIELD_BYTES_MAX: usize = 1 << 20;
-/// The records of a request have so many bytes at most.
-const REQUEST_BYTES_MAX: usize = 3 << 20;
-/// A call is repeated for so long, while a partition gets its next leader.
-const RETRY_FOR: Duration = Duration::from_secs(20);
-const RETRY_AFTER: Duration = Duration::from_millis(500);
 /// The node keeps the cancels of so many pages in memory, so their removed records are taken from one listing of the source.
 const PAGES_PER_LISTING: usize = 10;
+/// The end of the error with which release 0.3.0 answers an import.
+const UNKNOWN_SOURCE: &str = "set cancelled or held";
 pub(super) const SOURCE_FAILED: &str = "cannot read the source";
 
 /// The treatment of held records whose time has passed.
@@ -67,8 +62,6 @@ pub(in crate::commands) struct Copies {
     pub(super) named: i64,
     /// See [`pb::HeldRecords::follow_delivered`].
     follow_delivered: bool,
-    /// The first failure since the last success.
-    failed_at: Option<Instant>,
 }
 
 impl Copies {
@@ -92,7 +85,6 @@ impl Copies {
             is_log_short: false,
             named: 0,
             follow_delivered: false,
-            failed_at: None,
         }
     }
 
@@ -137,23 +129,6 @@ impl Copies {
         Ok(())
     }
 
-    /// Returns the chosen partitions of a topic.
-    pub(super) fn partitions(&self, topic: &pb::Topic) -> anyhow::Result<Vec<i32>> {
-        let all = 0..topic.partition_count;
-        let chosen = &self.filter.partitions;
-        ensure!(
-            chosen.iter().all(|index| all.contains(index)),
-            "{} has only the partitions 0 to {}",
-            topic.name,
-            all.end - 1
-        );
-        Ok(if chosen.is_empty() {
-            all.collect()
-        } else {
-            chosen.clone()
-        })
-    }
-
     pub(super) async fn undo(
         &mut self,
         cancelled: &pb::CancelledRecords,
@@ -165,7 +140,7 @@ impl Copies {
             "the source has another topic of this name; to copy its held records, name no cancels"
         );
         let mut result = Ok(());
-        for partition in self.partitions(topic)? {
+        for partition in chosen_partitions(&self.filter, topic)? {
             let source = source.filter(|source| partition < source.topic.partition_count);
             let undone = self.undo_in(partition, cancelled, source).await;
             // Retention may be about to remove the records of the other partitions.
@@ -251,7 +226,7 @@ impl Copies {
             count == own,
             "the topic has {count} partitions on the source and {own} here, so keys belong to other partitions; add partitions to the smaller one"
         );
-        for partition in self.partitions(target)? {
+        for partition in chosen_partitions(&self.filter, target)? {
             self.filter.partitions = vec![partition];
             let copied = source.copied_to(self.client.clone(), partition).await?;
             let log_end_offset = source.log_end(partition).await.context(SOURCE_FAILED)?;
@@ -331,55 +306,51 @@ impl Copies {
     fn requests(&mut self, page: Vec<pb::ScheduledMessage>) -> Vec<Vec<pb::ScheduledMessage>> {
         let mut requests = Vec::new();
         let mut records = Vec::new();
-        let mut bytes = 0;
-        let mut headers = 0;
+        let mut size = Size::default();
         for record in page {
-            let len = record.encoded_len();
-            if record.create_time.is_none() {
-                self.counts.gone += 1;
-            } else if record.value.is_none() && record.value_bytes > 0
-                || len > REQUEST_BYTES_MAX
-                || has_large_field(&record)
-            {
-                self.counts.invalid += 1;
-                self.problem.get_or_insert_with(|| {
-                    format!("{} is too large for the admin API", record.name)
-                });
+            let content = [&record.key, &record.value];
+            let is_cut = record.value.is_none() && record.value_bytes > 0;
+            let bytes = if is_cut {
+                usize::MAX
             } else {
-                if bytes + len > REQUEST_BYTES_MAX || headers + record.headers.len() > ENTRIES_MAX {
-                    requests.push(std::mem::take(&mut records));
-                    bytes = 0;
-                    headers = 0;
+                record.encoded_len()
+            };
+            match Size::of(bytes, content, &record.headers) {
+                _ if record.create_time.is_none() => self.counts.gone += 1,
+                Err(why) => {
+                    self.counts.invalid += 1;
+                    (self.problem).get_or_insert_with(|| format!("{} {why}", record.name));
                 }
-                bytes += len;
-                headers += record.headers.len();
-                records.push(record);
+                Ok(own) => {
+                    size = size.with(own).unwrap_or_else(|| {
+                        requests.push(std::mem::take(&mut records));
+                        own
+                    });
+                    records.push(record);
+                }
             }
         }
         requests.push(records);
         requests
     }
 
-    async fn send(&mut self, source: Source) -> anyhow::Result<pb::CopyScheduledMessagesResponse> {
+    pub(super) async fn send(
+        &mut self,
+        source: Source,
+    ) -> anyhow::Result<pb::CopyScheduledMessagesResponse> {
         let request = pb::CopyScheduledMessagesRequest {
             filter: Some(self.filter.clone()),
             source: Some(source),
             overdue: self.overdue.into(),
             dry_run: self.is_dry_run,
         };
-        let done = loop {
-            match self.client.copy_scheduled_messages(request.clone()).await {
-                Err(status)
-                    if status.code() == Code::Unavailable
-                        && self.failed_at.get_or_insert_with(Instant::now).elapsed()
-                            < RETRY_FOR =>
-                {
-                    sleep(RETRY_AFTER).await;
-                }
-                done => break done.map_err(grpc::to_error)?.into_inner(),
+        let is_import = matches!(request.source, Some(Source::Imported(_)));
+        let done = match call_retried!(self.client, copy_scheduled_messages, request).await {
+            Err(error) if is_import && error.to_string().contains(UNKNOWN_SOURCE) => {
+                bail!("a node runs release 0.3.0, which cannot import; upgrade it")
             }
+            done => done?,
         };
-        self.failed_at = None;
         self.is_log_short |= self
             .since_ms
             .is_some_and(|since| since < millis(done.log_start_time.as_ref()));
@@ -417,6 +388,20 @@ impl Copies {
             return Ok(ExitCode::FAILURE);
         }
         Ok(code)
+    }
+
+    /// Explains the records that an import has skipped, which is no failure.
+    pub(super) fn warn_of_skipped(&self) {
+        if self.counts.duplicate > 0 {
+            output::warn(
+                "duplicates are skipped: the topic has had their message ids, probably from an earlier import",
+            );
+        }
+        if self.counts.key_changed > 0 {
+            output::warn(
+                "the topic holds some of the schedule keys already, and keeps its own records for them",
+            );
+        }
     }
 
     /// Prints why records are left out, and fails if there are such records.
@@ -462,13 +447,4 @@ impl Copies {
         }
         code
     }
-}
-
-fn has_large_field(record: &pb::ScheduledMessage) -> bool {
-    let values = record.headers.iter().map(|header| &header.value);
-    record.headers.len() > ENTRIES_MAX
-        || values
-            .chain([&record.key, &record.value])
-            .flatten()
-            .any(|bytes| bytes.len() > FIELD_BYTES_MAX)
 }

@@ -66,6 +66,11 @@ pub(super) fn new_request_id() -> String {
     )
 }
 
+/// Returns the sentence with the command that undoes the cancels of a request.
+pub(super) fn undo_hint(what: &str, topic: &str, request_id: &str) -> String {
+    format!("to undo {what}: chronosctl schedule copy -t {topic} --request {request_id}")
+}
+
 fn time_of_request(id: &str) -> Option<i64> {
     id.strip_prefix("cancel-")?.split_once('-')?.0.parse().ok()
 }
@@ -117,7 +122,8 @@ pub(super) async fn run(
         originals: None,
     };
     ensure!(
-        cancelled.schedule_ids.is_empty() || copies.partitions(&topic)?.len() == 1,
+        cancelled.schedule_ids.is_empty()
+            || place::chosen_partitions(&copies.filter, &topic)?.len() == 1,
         "schedule ids belong to one partition: give a single -p"
     );
     let source = match args.source {

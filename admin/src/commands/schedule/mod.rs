@@ -1,22 +1,30 @@
 //! `chronosctl schedule`: held records and recurring schedules.
 
+mod apply;
 mod args;
 mod by_key;
 mod cancel;
 mod client;
 mod copies;
 mod copy;
+mod digest;
+mod export;
+mod file;
 mod filter;
 mod get;
 mod history;
+mod import;
 mod list;
 mod other_node;
 mod place;
 mod progress;
 mod repeat;
+mod request_limits;
 mod reschedule;
+mod retry;
 mod search;
 mod shown;
+mod spool;
 mod stats;
 mod watch;
 
@@ -111,6 +119,9 @@ pub(super) async fn run(
             cancel::run(client, &channel, format, (filter, records), dry_run).await
         }
         ScheduleCommand::Copy(args) => Box::pin(copy::run(target, channel, format, args)).await,
+        ScheduleCommand::Export(filter) => export::run(&channel, filter).await,
+        ScheduleCommand::Import(args) => Box::pin(import::run(&channel, format, args)).await,
+        ScheduleCommand::Apply(args) => Box::pin(apply::run(client, &channel, format, args)).await,
         ScheduleCommand::History { place, limit } => {
             history::run(client, &channel, format, (place.choice(), limit)).await
         }

@@ -25,6 +25,11 @@ pub(in crate::commands) const WITHOUT_IDS: [(&str, &str); 2] = [
     ("chronos.schedule.enable", "false"),
 ];
 
+pub(super) fn keeps_ids(topic: &pb::Topic) -> bool {
+    let mut settings = topic.settings.iter();
+    !settings.any(|setting| WITHOUT_IDS.contains(&(&setting.name, setting.value().trim())))
+}
+
 /// A topic on another node.
 pub(in crate::commands) struct OtherNode {
     client: Client,
@@ -83,8 +88,7 @@ impl OtherNode {
     }
 
     pub(in crate::commands) fn keeps_ids(&self) -> bool {
-        let mut settings = self.topic.settings.iter();
-        !settings.any(|setting| WITHOUT_IDS.contains(&(&setting.name, setting.value().trim())))
+        keeps_ids(&self.topic)
     }
 
     /// Returns those of up to 10,000 message ids that are taken in a partition, each with the offset or the schedule id of its record.

@@ -1,6 +1,6 @@
 //! Finds the partition of a held record. Schedule ids are offsets, so the same id can exist in several partitions.
 
-use anyhow::bail;
+use anyhow::{bail, ensure};
 use proto::admin::v1::{self as pb, topic_service_client::TopicServiceClient};
 use tonic::Code;
 
@@ -74,6 +74,23 @@ pub(super) async fn only_partition(channel: &Channel, topic: &str, id: i64) -> a
 
 pub(super) fn name(topic: &str, partition: i32, id: i64) -> String {
     format!("topics/{topic}/partitions/{partition}/scheduledMessages/{id}")
+}
+
+/// Returns the partitions of a topic that a filter chooses.
+pub(super) fn chosen_partitions(
+    filter: &pb::ScheduleFilter,
+    topic: &pb::Topic,
+) -> anyhow::Result<Vec<i32>> {
+    let (all, chosen) = (0..topic.partition_count, &filter.partitions);
+    ensure!(
+        chosen.iter().all(|index| all.contains(index)),
+        "{} has only the partitions 0 to {}",
+        topic.name,
+        all.end - 1
+    );
+    Ok(all
+        .filter(|index| chosen.is_empty() || chosen.contains(index))
+        .collect())
 }
 
 pub(super) async fn topic(channel: &Channel, name: &str) -> anyhow::Result<pb::Topic> {

@@ -82,6 +82,7 @@ admin/src/commands/replay/estimate.rs: records bytes offsets
 admin/src/commands/replay/job.rs: job topic into state done remaining records bytes created_ms failure user
 admin/src/commands/replay/stream.rs: partition offset timestamp ..content pending
 admin/src/commands/rpc.rs: method request answer
+admin/src/commands/schedule/apply/mod.rs: schedule_key result changes dry_run schedule_key_base64?
 admin/src/commands/schedule/by_key.rs: schedule_key partition rule zone state next next_ms? next_in delivered held_twice schedule_key_base64?
 admin/src/commands/schedule/by_key.rs: ..row start until count jitter missed problem? ..record
 admin/src/commands/schedule/by_key.rs: due due_ms? due_in
@@ -129,6 +130,7 @@ broker/src/cli/wal/dump.rs: offset due? action? timestamp? key? value? headers? 
 broker/src/cli/wal/verify.rs: partition ok segments frames held_records bytes next_offset damage
 output/src/dead_letter.rs: group source_topic source_partition source_offset tries reason
 output/src/record.rs: key value headers key_base64? value_base64? headers_base64?
+output/src/timer_line.rs: schedule_key? due? deadline? repeat? zone? delivered? paused? ended? set_aside? ..content created? topic_id partition_count partition schedule_id
 ";
 
 /// The folders with the output of `chronosctl` and `chronosdb`.

@@ -69,15 +69,16 @@ pub(super) fn hide_copies(request: &mut pb::CopyScheduledMessagesRequest) {
     use pb::copy_scheduled_messages_request::Source;
 
     request.filter.iter_mut().for_each(hide_filter);
-    if let Some(
-        Source::Held(held)
-        | Source::Cancelled(pb::CancelledRecords {
-            originals: Some(held),
-            ..
-        }),
-    ) = &mut request.source
-    {
-        held.records.clear();
+    match &mut request.source {
+        Some(
+            Source::Held(held)
+            | Source::Cancelled(pb::CancelledRecords {
+                originals: Some(held),
+                ..
+            }),
+        ) => held.records.clear(),
+        Some(Source::Imported(file)) => file.records.clear(),
+        Some(Source::Cancelled(_)) | None => {}
     }
 }
 

@@ -211,18 +211,42 @@ pub(super) async fn cancel_matching(
     });
     let (mut counts, undecided) = scan.await?;
     for (partition, key) in undecided {
-        let cancelled = change_in(
-            broker,
-            &partition,
-            &key,
-            KeyChange::Cancel,
-            (&label, Some(Arc::clone(&filter))),
-        )
-        .await?;
-        counts.cancelled += i64::from(cancelled.map_err(|error| held_status(&error))?.is_some());
+        counts.cancelled += i64::from(cancel_in(broker, &partition, &key, &label, &filter).await?);
     }
     confirm(&filter.partitions).await?;
     Ok(counts)
+}
+
+/// Does the work of [`cancel_matching`] for a filter that names a schedule key, and reads no other schedule.
+pub(super) async fn cancel_if_matching(
+    broker: &Broker,
+    filter: Arc<Filter>,
+    label: Bytes,
+    key: &Bytes,
+) -> Result<pb::BatchCancelScheduledMessagesResponse, Status> {
+    let mut cancelled = 0;
+    for partition in &filter.partitions {
+        cancelled += i64::from(cancel_in(broker, partition, key, &label, &filter).await?);
+    }
+    confirm(&filter.partitions).await?;
+    Ok(pb::BatchCancelScheduledMessagesResponse {
+        matched: cancelled,
+        cancelled,
+        kept_schedules: 0,
+    })
+}
+
+/// Cancels the record of a key if it fits the filter. Returns whether it has done that.
+async fn cancel_in(
+    broker: &Broker,
+    partition: &Arc<Partition>,
+    key: &Bytes,
+    label: &Bytes,
+    filter: &Arc<Filter>,
+) -> Result<bool, Status> {
+    let filtered = (label, Some(Arc::clone(filter)));
+    let cancelled = change_in(broker, partition, key, KeyChange::Cancel, filtered).await?;
+    Ok(cancelled.map_err(|error| held_status(&error))?.is_some())
 }
 
 async fn confirm(partitions: &[Arc<Partition>]) -> Result<(), Status> {

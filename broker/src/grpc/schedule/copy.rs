@@ -9,7 +9,7 @@ use metadata::Image;
 use parking_lot::Mutex;
 use partition::{
     Partition,
-    copies::{CancelScan, Cancels, CopyTarget, Originals, Overdue, Undo},
+    copies::{CancelScan, Cancels, CopyTarget, ImportRules, Imported, Originals, Overdue, Undo},
     held::read::HeldRecord,
 };
 use peers::level::Level;
@@ -89,9 +89,9 @@ pub(super) async fn respond(
         _ => Offset(i64::MAX),
     };
     let turn = Arc::new(turn);
-    let (originals, next) = originals(
+    let (mut originals, next) = originals(
         &broker,
-        &partition,
+        (&partition, now),
         request.source,
         filter,
         kept,
@@ -103,6 +103,7 @@ pub(super) async fn respond(
         .iter()
         .map(|(id, is_gone)| (id.0, *is_gone))
         .collect();
+    let problems = std::mem::take(&mut originals.problems);
     let held_elsewhere = held_elsewhere(&broker, &partition, originals.recurring_keys()).await?;
     let of = Arc::clone(&partition);
     // The copy ends if the client leaves.
@@ -152,6 +153,7 @@ pub(super) async fn respond(
         log_start_time: log_start_ms(&partition).map(timestamp),
         next_schedule_id: next.map(|id| id.0),
         removed,
+        problems: problems.into_iter().collect(),
     })
 }
 
@@ -180,20 +182,22 @@ fn hash_of_ids(image: &Image, partition: &Partition) -> Result<MessageIdHash, St
 
 /// Returns the end of the offsets that another topic may have used as schedule ids.
 fn source_end(source: Option<&Source>, partition: &Partition) -> Result<Offset, Status> {
-    let Some(Source::Held(held)) = source else {
-        return Ok(Offset(0));
+    let (field, end) = match source {
+        Some(Source::Held(held)) => ("held.log_end_offset", held.log_end_offset),
+        Some(Source::Imported(file)) => ("imported.log_end_offset", file.log_end_offset),
+        _ => return Ok(Offset(0)),
     };
-    if held.log_end_offset > partition.offsets().log_end.0.saturating_add(SKIPPED_MAX) {
+    if end > partition.offsets().log_end.0.saturating_add(SKIPPED_MAX) {
         let why = format!("must be at most {SKIPPED_MAX} behind the end of the partition");
-        return Err(invalid("held.log_end_offset", why));
+        return Err(invalid(field, why));
     }
-    Ok(Offset(held.log_end_offset))
+    Ok(Offset(end))
 }
 
 /// Returns the records to copy, and the start of the next page.
 async fn originals(
     broker: &Broker,
-    partition: &Arc<Partition>,
+    (partition, now): (&Arc<Partition>, TimestampMs),
     source: Option<Source>,
     filter: Filter,
     kept: &KeptScan,
@@ -216,7 +220,8 @@ async fn originals(
             originals.keep_ids(&owners);
             return Ok((originals, None));
         }
-        None => return Err(invalid("source", "set cancelled or held")),
+        Some(Source::Imported(file)) => return Ok((of_file(broker, partition, file, now)?, None)),
+        None => return Err(invalid("source", "set cancelled, held or imported")),
     };
     let restored = match cancelled.originals.take() {
         Some(held) if is_own(&held) => Some(of_other_node(broker, partition, held, |_| true)?),
@@ -228,7 +233,7 @@ async fn originals(
         }
         None => None,
     };
-    let (from, now) = (ScheduleId(cancelled.from_schedule_id.max(0)), broker.now());
+    let from = ScheduleId(cancelled.from_schedule_id.max(0));
     let (cancels, of) = (cancels(cancelled, &filter)?, Arc::clone(partition));
     let kept = kept.take();
     blocking(move || {
@@ -309,13 +314,46 @@ fn of_other_node(
         });
     }
     records.retain(fits);
-    let latest_due = broker
-        .now()
-        .0
-        .saturating_add(broker.config.get().schedule_max_delay_ms);
+    let latest_due = latest_due(broker);
     Ok(Originals::of_other_node(
         topic, records, partition, latest_due,
     ))
+}
+
+fn of_file(
+    broker: &Broker,
+    partition: &Partition,
+    file: pb::ImportedRecords,
+    now: TimestampMs,
+) -> Result<Originals, Status> {
+    let mut records = Vec::new();
+    for record in file.records {
+        let due = record.deliver_time.as_ref();
+        let due = due.map(|due| to_ms("imported.records.deliver_time", due));
+        let created = record.create_time.as_ref();
+        records.push(Imported {
+            line: record.line,
+            due: due.transpose()?.map(DueTime),
+            created: created.map_or(now, |at| TimestampMs(proto::time::millis(Some(at)))),
+            record: produce::record(record.key, record.value, record.headers),
+            is_paused: record.paused,
+            delivered: record.delivered,
+        });
+    }
+    let image = broker.metadata.image();
+    let topic = image.topic_by_id(partition.key.topic);
+    let rules = ImportRules {
+        config: &partition.config(),
+        headers: topic.map(|topic| topic.header_rules()).unwrap_or_default(),
+        now,
+        latest_due: latest_due(broker),
+    };
+    Ok(Originals::of_file(records, rules))
+}
+
+fn latest_due(broker: &Broker) -> i64 {
+    let max_delay_ms = broker.config.get().schedule_max_delay_ms;
+    broker.now().0.saturating_add(max_delay_ms)
 }
 
 /// Returns the keys whose schedules were created again in other partitions.

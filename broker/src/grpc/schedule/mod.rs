@@ -20,7 +20,7 @@ use std::{collections::HashMap, pin::Pin, sync::Arc};
 
 use data_plane::Broker;
 use futures::Stream;
-use kafka_compat::record_headers::DELIVER_BY;
+use kafka_compat::record_headers::{DELIVER_BY, SCHEDULE_KEY};
 use partition::KeyChange;
 use partition::held::{
     change_request::{Change, Outcome},
@@ -246,7 +246,12 @@ impl ScheduleService for Service {
         let label = partition::request_ids::label(checked_request_id(&request.request_id)?);
         markers::wait(&self.broker, &filter.partitions).await?;
         let counts = if filter.is_recurring {
-            by_key::cancel_matching(&self.broker, filter, label, request.dry_run).await
+            let header = request.filter.and_then(|filter| filter.header);
+            let key = header.and_then(|header| header.value.filter(|_| header.key == SCHEDULE_KEY));
+            match key.filter(|_| !request.dry_run) {
+                Some(key) => by_key::cancel_if_matching(&self.broker, filter, label, &key).await,
+                None => by_key::cancel_matching(&self.broker, filter, label, request.dry_run).await,
+            }
         } else {
             self.cancel_matching(filter, label, request.dry_run).await
         };

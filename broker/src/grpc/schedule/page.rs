@@ -8,6 +8,7 @@ use partition::held::{
     read::{HeldRecord, Loader},
 };
 use proto::admin::v1 as pb;
+use scheduler::ENDED;
 use storage::units::{DueTime, ScheduleId};
 
 use super::filter::Filter;
@@ -108,12 +109,15 @@ fn bare_message(
     partition: i32,
     (id, due): (ScheduleId, DueTime),
 ) -> pb::ScheduledMessage {
+    let ended = ENDED.contains(&due);
+    let due = if ended { due.0 - ENDED.start.0 } else { due.0 };
     pb::ScheduledMessage {
+        ended,
         name: scheduled_message(topic, partition, id),
         topic: topic.to_owned(),
         partition,
         schedule_id: id.0,
-        deliver_time: Some(timestamp(due.0)),
+        deliver_time: Some(timestamp(due)),
         ..pb::ScheduledMessage::default()
     }
 }

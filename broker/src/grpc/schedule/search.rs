@@ -10,6 +10,7 @@ use partition::held::{
 };
 use peers::level::Level;
 use proto::admin::v1 as pb;
+use scheduler::ENDED;
 use storage::record::Record;
 use tokio::time::Instant;
 use tonic::{Code, Status};
@@ -79,7 +80,7 @@ impl Searcher for Page<'_> {
     }
 
     fn take(&mut self, held: &HeldRecord) -> bool {
-        if !self.filter.fits(held) {
+        if !self.filter.fits(held) || ENDED.contains(&held.due) && !self.response.includes_ended {
             return true;
         }
         if let Some(why) = self.doubt.take() {
@@ -143,6 +144,7 @@ pub(super) fn respond(
         doubt: None,
         response: pb::SearchScheduledMessagesResponse {
             percent: 100,
+            includes_ended: request.include_ended,
             ..Default::default()
         },
     };

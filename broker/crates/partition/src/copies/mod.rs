@@ -1,10 +1,11 @@
-//! Holds copies of records: of cancelled ones from this log, or of held ones from another topic (ADR 31).
+//! Holds copies of records: of cancelled ones from this log, of held ones from another topic, or of those of a file (ADR 31).
 //!
 //! [`cancel_scan`] finds the cancels, [`cancelled`] their records, [`key_history`] says which of their schedule keys have changed since, and [`record`] makes the
-//! copies. The message id of a copy names its original, so each is held once.
+//! copies. [`imported`] checks the records of a file. The message id of a copy names its original, so each is held once.
 
 mod cancel_scan;
 mod cancelled;
+mod imported;
 mod key_history;
 mod record;
 
@@ -20,6 +21,7 @@ use storage::{
 pub use self::{
     cancel_scan::{CancelScan, Cancels},
     cancelled::Undo,
+    imported::{ImportRules, Imported},
     record::Overdue,
 };
 use self::{
@@ -71,6 +73,10 @@ pub struct Originals {
     counts: CopyCounts,
     /// The cancelled records that the log lacks, and whether each is counted as gone.
     pub removed: Vec<(ScheduleId, bool)>,
+    /// The reason of each invalid record of a file, by its line.
+    pub problems: HashMap<i64, String>,
+    /// Whether a record whose key is held takes its message id. No log says later that it was left out, so a second import would hold it.
+    takes_all_ids: bool,
 }
 
 impl Originals {
@@ -100,6 +106,30 @@ impl Originals {
                     all.counts
                         .problem
                         .get_or_insert_with(|| format!("schedule id {}: {why}", held.id.0));
+                }
+            }
+        }
+        all
+    }
+
+    /// Returns the records of a file, without those that the partition does not accept.
+    pub fn of_file(records: Vec<Imported>, rules: ImportRules<'_>) -> Self {
+        let mut all = Self {
+            takes_all_ids: true,
+            ..Self::default()
+        };
+        for record in records {
+            let line = record.line;
+            match record.into_held(rules) {
+                Ok(held) => all.records.push(Original {
+                    held,
+                    cancelled_at: None,
+                    keeps_id: true,
+                }),
+                Err(why) => {
+                    all.counts.invalid += 1;
+                    (all.counts.problem).get_or_insert_with(|| format!("line {line}: {why}"));
+                    all.problems.insert(line, why);
                 }
             }
         }
@@ -158,6 +188,7 @@ impl CopyTarget<'_> {
             records,
             mut scan,
             mut counts,
+            takes_all_ids,
             ..
         } = originals;
         let mut no_history = KeyHistory::default();
@@ -175,7 +206,9 @@ impl CopyTarget<'_> {
             if unit.len() == UNIT_RECORDS_MAX || bytes >= UNIT_BYTES_MAX || records.peek().is_none()
             {
                 counts = loop {
-                    if let Some(counts) = self.try_unit(&unit, history, counts.clone())? {
+                    if let Some(counts) =
+                        self.try_unit(&unit, takes_all_ids, history, counts.clone())?
+                    {
                         break counts;
                     }
                 };
@@ -208,6 +241,7 @@ impl CopyTarget<'_> {
     fn try_unit(
         &self,
         copies: &[RecordCopy],
+        takes_all_ids: bool,
         history: &mut KeyHistory,
         mut counts: CopyCounts,
     ) -> Result<Option<CopyCounts>, HeldError> {
@@ -235,7 +269,7 @@ impl CopyTarget<'_> {
         history.catch_up(partition.log())?;
         let mut state = partition.held.lock();
         history.catch_up(partition.log())?;
-        let (mut new, mut keys) = (Vec::new(), HashSet::new());
+        let (mut new, mut only_ids, mut keys) = (Vec::new(), Vec::new(), HashSet::new());
         for copy in copies {
             let key = copy.held.schedule_key();
             let cancel = key.zip(copy.cancelled_at);
@@ -247,6 +281,10 @@ impl CopyTarget<'_> {
                     || !keys.insert(key)
                     || partition.held.holds_key(&mut state, key)?)
             {
+                if takes_all_ids {
+                    taken.extend(copy.ids.iter().map(|id| (*id, Offset(0))));
+                    only_ids.push(copy);
+                }
                 &mut counts.key_changed
             } else if cancel.is_some_and(|(_, at)| !history.is_known_from(at)) {
                 &mut counts.gone
@@ -259,32 +297,39 @@ impl CopyTarget<'_> {
             };
             *count += 1;
         }
-        if new.is_empty() || self.is_dry_run {
+        if new.is_empty() && only_ids.is_empty() || self.is_dry_run {
             return Ok(Some(counts));
         }
         if lacks_space {
             return Err(HeldError::Append(AppendError::StorageFull));
         }
-        let is_appended = self.append(&mut state, &new, before.unwrap_or_default())?;
+        let is_appended = self.append(&mut state, &new, &only_ids, before.unwrap_or_default())?;
         if is_appended {
             history.pass_over_copies(new.len(), partition.log());
         }
         Ok(is_appended.then_some(counts))
     }
 
-    /// Appends copies to a topic whose held records have the size `before`. Returns false if the message ids have changed since their lookup.
+    /// Appends copies, and the message ids of `only_ids`, to a topic whose held records have the size `before`. Returns false if the message ids
+    /// have changed since their lookup.
     fn append(
         &self,
         state: &mut HeldState,
         copies: &[&RecordCopy],
+        only_ids: &[&RecordCopy],
         before: PendingSize,
     ) -> Result<bool, HeldError> {
         let (partition, mut unit, mut ids) = (self.partition, OwnUnit::default(), Vec::new());
         if state.closed || partition.is_leaving() {
             return Err(HeldError::Closed);
         }
-        for (place, copy) in (0..).zip(copies) {
+        for copy in copies {
             unit.hold_record(&copy.held);
+        }
+        for copy in only_ids {
+            unit.take_id_of(&copy.held.record);
+        }
+        for (place, copy) in (0..).zip(copies.iter().chain(only_ids)) {
             ids.extend(copy.ids.iter().map(|id| (place, *id)));
         }
         let added = PendingSize {

@@ -79,7 +79,7 @@ pub(super) fn id_prefix(topic: TopicId, partition: i32) -> String {
     format!("copy/{topic}/{partition}/")
 }
 
-fn set_header(record: &mut Record, name: &'static str, value: String) {
+pub(super) fn set_header(record: &mut Record, name: &'static str, value: String) {
     record.headers.retain(|(other, _)| other != name);
     record.headers.push((name.into(), Some(value.into())));
 }
@@ -190,7 +190,7 @@ pub(super) fn check(
 }
 
 /// Returns whether the numbers of a state are in the range with which schedules calculate.
-fn is_possible(state: State) -> bool {
+pub(super) fn is_possible(state: State) -> bool {
     let gap = state.gap.into_iter().flat_map(|gap| [gap.from, gap.to]);
     let delivered = i64::try_from(state.delivered).unwrap_or(-1);
     gap.chain([state.planned, state.last, delivered])

@@ -25,6 +25,8 @@ pub(crate) struct OwnUnit {
     /// The records to hold, encoded. They get their offset deltas at the end.
     holds: Vec<(Hold, Vec<u8>)>,
     hold_bytes: usize,
+    /// Records that have only a message id, and are never delivered. They get the last offsets.
+    only_ids: Vec<Record>,
     dropped: Vec<CancelEntry>,
     /// The COMMANDS frame of a commit.
     settled: Option<Frame>,
@@ -100,6 +102,15 @@ impl OwnUnit {
         }
     }
 
+    /// Stores the message id of a record that is not held.
+    pub(crate) fn take_id_of(&mut self, record: &Record) {
+        let id = record.last_header(MESSAGE_ID).cloned().flatten();
+        self.only_ids.push(Record {
+            headers: vec![(MESSAGE_ID.into(), id)],
+            ..Record::default()
+        });
+    }
+
     /// Drops a held record.
     pub(crate) fn cancel(&mut self, timer: &TimerEntry, action: CancelAction) {
         let TimerKey { due, id } = timer.key;
@@ -119,7 +130,7 @@ impl OwnUnit {
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.holds.is_empty() && self.dropped.is_empty()
+        self.holds.is_empty() && self.only_ids.is_empty() && self.dropped.is_empty()
     }
 
     /// Returns the unit, and the records that it holds. The records of `fire` have the first offsets.
@@ -133,6 +144,11 @@ impl OwnUnit {
         for (mut hold, encoded) in self.holds {
             hold.offset_delta = offsets;
             holds.push(hold, &RecordRef::read(&encoded)?, None);
+            offsets += 1;
+        }
+        for mut record in self.only_ids {
+            (record.offset_delta, record.timestamp_delta) = (offsets, now.0);
+            holds.push_replaced(&record);
             offsets += 1;
         }
         let cancel = CancelFrame {

@@ -2,6 +2,7 @@
 
 use std::ops::{ControlFlow, Range};
 
+use scheduler::REDIRECTS;
 use storage::{
     batch::{BatchHeader, BatchView},
     frame::HoldFrame,
@@ -20,7 +21,7 @@ pub trait Searcher {
     fn must_pause(&mut self) -> bool;
     /// Returns whether a record is of interest, if it is still held.
     fn wants(&mut self, record: &Record) -> bool;
-    /// Takes the record that was just wanted. Returns false to pause before it.
+    /// Takes the record that was just wanted, which can be that of an ended schedule. Returns false to pause before it.
     fn take(&mut self, held: &HeldRecord) -> bool;
 }
 
@@ -72,11 +73,14 @@ impl HeldRecords {
                 return Ok(Some((at.0, index)));
             }
             let record = record.map_err(damaged)?;
-            if !searcher.wants(&record) || self.lock().is_undecided(entry.id) {
+            if REDIRECTS.contains(&entry.due)
+                || !searcher.wants(&record)
+                || self.lock().is_undecided(entry.id)
+            {
                 continue;
             }
             let Some(timer) = self
-                .locate(entry.id, Some(entry.due))?
+                .locate_any(entry.id, Some(entry.due))?
                 .filter(|timer| timer.place.hold <= at)
             else {
                 *has_moved = true;

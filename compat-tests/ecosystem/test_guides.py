@@ -1,4 +1,4 @@
-"""Runs the guides for Spring and the outbox on one node. `make test-ecosystem` also compares with Apache Kafka, and runs the other guides."""
+"""Runs the guides for Spring, the outbox and imports on one node. `make test-ecosystem` also compares with Apache Kafka, and runs the other guides."""
 
 from pathlib import Path
 
@@ -9,6 +9,11 @@ from ecosystem.run import run_once
 from harness.needs import need_clients, need_programs
 
 pytestmark = pytest.mark.slow
+
+
+def need_postgres() -> None:
+    if not Path("/usr/lib/postgresql").exists():
+        pytest.skip("PostgreSQL is missing: run scripts/packages.sh tests")
 
 
 def check(case: str) -> None:
@@ -23,6 +28,11 @@ def test_spring_retries_a_record_with_a_message_id_until_it_is_a_dead_letter() -
 
 def test_rows_of_an_outbox_become_held_records_and_an_invalid_one_is_set_aside() -> None:
     need_programs("kcat")
-    if not Path("/usr/lib/postgresql").exists():
-        pytest.skip("PostgreSQL is missing: run scripts/packages.sh tests")
+    need_postgres()
     check("outbox")
+
+
+def test_timers_are_imported_from_a_table_redis_and_quartz() -> None:
+    need_programs("jq", "redis-cli")
+    need_postgres()
+    run_once("migration", "one-node", None)

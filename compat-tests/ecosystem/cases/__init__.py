@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 from ecosystem.trial import Trial
 
-from . import flink, mirror_maker, outbox, scaling, schema_registry, spark, spring, streams
+from . import flink, migration, mirror_maker, outbox, scaling, schema_registry, spark, spring, streams
 
 
 @dataclass(frozen=True)
@@ -25,6 +25,7 @@ CASES = {
     "streams": Case("Kafka Streams", streams.version, streams.run, streams.SHOWS),
     "spring": Case("Spring for Apache Kafka", spring.version, spring.run, spring.SHOWS),
     "outbox": Case("Kafka Connect with Debezium", outbox.version, outbox.run, outbox.SHOWS),
+    "migration": Case("Redis, Quartz and a table", migration.version, migration.run, migration.SHOWS, runs_with_kafka=False),
     "mirror-in": Case("MirrorMaker 2, from Kafka", mirror_maker.version, mirror_maker.run_in, mirror_maker.SHOWS_IN),
     "mirror-out": Case("MirrorMaker 2, to Kafka", mirror_maker.version, mirror_maker.run_out, mirror_maker.SHOWS_OUT),
     "scaling": Case("Prometheus, with the query for KEDA", scaling.version, scaling.run, scaling.SHOWS, runs_with_kafka=False),

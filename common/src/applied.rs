@@ -19,7 +19,8 @@ pub const AFTER: u8 = b'a';
 pub const SPREAD: u8 = b's';
 /// The letter of `chronos-deliver-by`.
 pub const DEADLINE: u8 = b'b';
-/// An entry that says that the record was delivered as it is, so only its message id counts. The broker removes it.
+/// An entry that says that the record is stored as it is: only its message id counts, and the defaults of its topic do not apply. Restored records
+/// and the dead letters of pull jobs have it. The broker removes it.
 pub const RESTORED: [u8; ENTRY_LEN] = *b"r00000000";
 
 /// Returns the entry of a command.

@@ -7,6 +7,7 @@ pub mod headers;
 mod memory;
 pub mod partitioner;
 mod rate_limit;
+pub mod record_defaults;
 mod retry;
 pub mod topic_patterns;
 

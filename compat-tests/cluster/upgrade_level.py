@@ -12,7 +12,7 @@ from held_records.test_cancels import offsets
 from share_groups.worker import TOPIC, alter_request
 
 ADVICE = "chronosctl cluster finish-upgrade"
-SETTINGS = ({"chronos.schedule.partitioner": "java"}, {"chronos.schedule.ended": "forget"})
+SETTINGS = ({"chronos.schedule.partitioner": "java"}, {"chronos.schedule.ended": "forget"}, {"chronos.deliver.after.ms": "0"}, {"chronos.key.is.schedule.key": "false"})
 
 
 def alter(node: Node, name: str, settings: dict[str, str], kind: int = TOPIC) -> tuple[int, str | None]:

@@ -79,8 +79,8 @@ class Load(Part):
         """Returns a producer that never gives up a record. It sends few batches, since all nodes share the cores of one machine."""
         return producer(self.bootstrap, **{**PATIENT, "linger.ms": 100, **settings})
 
-    def send(self, p: Producer, topic: str, value: str, partition: int = 0, **fields: Any) -> Sent:
-        """Produces a record."""
+    def send(self, p: Producer, topic: str, value: str, partition: int = 0, *, is_tombstone: bool = False, **fields: Any) -> Sent:
+        """Produces a record. The value of a tombstone only names it in reports."""
         sent = Sent(value, time.time())
 
         def answered(error: KafkaError | None, message: Any) -> None:
@@ -91,7 +91,7 @@ class Load(Part):
             sent.acked_at, sent.offset = time.time(), message.offset() if (message.offset() or 0) >= 0 else None
             self.counts["records"] += 1
 
-        p.produce(topic, value.encode(), partition=partition, on_delivery=answered, **fields)
+        p.produce(topic, None if is_tombstone else value.encode(), partition=partition, on_delivery=answered, **fields)
         return sent
 
     def repeat(self, p: Producer, step: Callable[[], None], pause_s: float) -> None:

@@ -7,6 +7,7 @@
 //! header, because it would be delivered at once otherwise.
 
 mod applied;
+mod implied;
 mod names;
 mod repeat;
 mod set_aside;
@@ -233,6 +234,10 @@ pub struct ChronosHeaders<'a> {
     pub has_reserved: bool,
     /// Whether the record has [`DEADLINE`] from the record that it is a copy of.
     pub(crate) has_earlier_deadline: bool,
+    /// Whether the schedule key stands for the record key, so that the record has no such header.
+    pub(crate) has_implied_key: bool,
+    /// The delay of the topic, if the record has no time of its own.
+    default_delay_ms: Option<i64>,
 }
 
 impl<'a> ChronosHeaders<'a> {
@@ -336,10 +341,11 @@ impl<'a> ChronosHeaders<'a> {
                 let alias = self
                     .alias
                     .and_then(|(at, value)| Some((aliases.get(at)?, value)));
-                let Some((alias, at)) = alias else {
-                    return Ok(None);
-                };
-                alias.due(at, arrival)?
+                match (alias, self.default_delay_ms) {
+                    (Some((alias, at)), _) => alias.due(at, arrival)?,
+                    (None, Some(delay_ms)) => arrival.after(delay_ms)?,
+                    (None, None) => return Ok(None),
+                }
             }
             (Some(_), Some(_)) => {
                 let why = format!("headers {DELIVER_AT} and {DELIVER_AFTER} exclude each other");

@@ -8,6 +8,7 @@ mod stored;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use common::record_defaults::RecordDefaults;
 use memchr::memmem;
 use storage::{
     batch::{
@@ -73,7 +74,7 @@ pub struct RecordRules {
     pub has_cancel_level: bool,
     /// The overdue records that are held, except in transactions.
     pub held_overdue: HeldOverdue,
-    /// The rules for recurring schedules; `None` refuses them.
+    /// The rules for producers; `None` refuses recurring schedules, and applies no defaults.
     pub schedules: Option<ScheduleRules>,
     /// Whether `message.timestamp.type` is LogAppendTime.
     pub log_append_time: bool,
@@ -88,6 +89,11 @@ pub struct RecordRules {
 }
 
 impl RecordRules {
+    /// Returns the defaults for the records; `None` if there are none.
+    pub(crate) fn defaults(&self) -> Option<RecordDefaults> {
+        Some(self.schedules.as_ref()?.defaults).filter(|defaults| defaults.is_set())
+    }
+
     /// Returns the codec in which a batch is stored.
     pub(crate) fn codec_for(&self, header: &BatchHeader) -> Codec {
         let sent = Codec::of(header.compression()).unwrap_or(Codec::None);
@@ -193,10 +199,11 @@ pub fn check_produce(records: Option<Bytes>, rules: &RecordRules) -> Result<Chec
     }
     let oldest = Some(min_timestamp);
     let has = |name: &str| memmem::find(&plain, name.as_bytes()).is_some();
-    let has_chronos_headers = rules.inspect
+    let has_commands = rules.inspect
         && (may_have_chronos_header
+            || rules.defaults().is_some()
             || (any_headers && rules.aliases.iter().any(|alias| has(&alias.name))));
-    if !has_chronos_headers {
+    if !has_commands {
         batch = recompress(batch, &plain, rules)?;
         let ids = MessageIds::default();
         return Ok(Checked {

@@ -13,12 +13,12 @@ use kafka_protocol::indexmap::IndexMap;
 use storage::{
     batch::{BatchHeader, BatchView, HEADER_LEN},
     frame::{CancelTarget, Hold, Holds},
-    record::{Header, Record, RecordRef, put_header, put_nullable_header},
+    record::{Header, Record, RecordRef, put_nullable_header},
     units::{DueTime, ScheduleId, TimestampMs},
 };
 
 use self::{
-    command::Command, kept_headers::copy_headers, refused::Refused, timing::Timing,
+    command::Command, kept_headers::write_held_headers, refused::Refused, timing::Timing,
     visible::VisibleRecords,
 };
 pub use self::{
@@ -28,8 +28,8 @@ pub use self::{
 use crate::{
     message_ids::{MessageId, MessageIdHash},
     record_headers::{
-        CANCEL, Cancelled, ChronosHeaders, HeaderRefused, MESSAGE_ID, REPEAT_STATE, SCHEDULE_KEY,
-        SET_ASIDE_DUE, is_reserved, set_aside_headers,
+        CANCEL, Cancelled, ChronosHeaders, HeaderRefused, MESSAGE_ID, SCHEDULE_KEY, SET_ASIDE_DUE,
+        set_aside_headers,
     },
     records::{MessageIds, RecordRules, Refusal},
 };
@@ -146,7 +146,7 @@ struct Split<'a> {
     headers: Vec<u8>,
     /// The newest record of each schedule key so far; `None` if that record is not held.
     newest: IndexMap<Bytes, Option<Held<'a>>>,
-    /// Cancels by key, held records that later records of the batch replaced, and the schedule keys of overdue records. They have only the headers
+    /// Cancels by key, held records that later records of the batch replaced, and the schedule keys that stored records lack. They have only the headers
     /// that the log must keep.
     unstored: Vec<Record>,
     overdue: Vec<DueTime>,
@@ -173,7 +173,13 @@ impl<'a> Split<'a> {
         if sent.is_restored() {
             return self.store_restored((record, at), &sent);
         }
-        let parsed = command::acting(&sent, rules);
+        let implied;
+        let mut parsed = command::acting(&sent, rules);
+        if let Some(defaults) = rules.defaults() {
+            parsed = parsed.without_plainly_copied_key(rules.headers);
+            implied = command::implied(record, &parsed, defaults, rules);
+            parsed = parsed.with_implied(&implied, rules.headers);
+        }
         let (timing, key) = match command::of(record, &parsed, &self.held.original, rules) {
             Ok(Command::Deliver(timing, key)) => (timing, key.map(Bytes::copy_from_slice)),
             Ok(Command::Cancel(cancelled)) => {
@@ -198,7 +204,12 @@ impl<'a> Split<'a> {
             self.note_placement(record);
         }
         let (effect, due, recurring) = match timing {
-            Timing::Now => return self.store((record, at), &sent, key, None),
+            Timing::Now => {
+                if let Some(key) = key.as_ref().filter(|_| parsed.has_implied_key) {
+                    self.keep_trace(record, key);
+                }
+                return self.store((record, at), &sent, key, None);
+            }
             Timing::Overdue(due) => return self.store((record, at), &sent, key, Some(due)),
             Timing::Once(due) => (Effect::Held, due, None),
             Timing::Late(due) => {
@@ -211,7 +222,7 @@ impl<'a> Split<'a> {
         };
         self.rest.leave_out(at);
         let state = recurring.as_ref().map(|recurring| recurring.first.state);
-        let count = self.write_held_headers(record, (&sent, &parsed), state)?;
+        let count = write_held_headers(record, (&sent, &parsed), state, &mut self.headers)?;
         self.hold(record, count, (due, key.clone(), state.is_some()))?;
         if let Some(key) = key {
             let upsert = recurring.map(|recurring| Upsert {
@@ -236,7 +247,7 @@ impl<'a> Split<'a> {
         Ok(effect)
     }
 
-    /// Stores a delivered record that returns from a backup, unless it is a duplicate. None of its other headers acts, or is checked.
+    /// Stores a restored record or a dead letter as it is, unless it is a duplicate. None of its other headers acts, or is checked.
     fn store_restored(
         &mut self,
         (record, at): (&RecordRef<'_>, usize),
@@ -264,19 +275,23 @@ impl<'a> Split<'a> {
         }
         if let Some(key) = key {
             if loses_commands {
-                // An undo must know that the record of this key was replaced, and not cancelled.
-                self.unstored.push(Record {
-                    timestamp_delta: self.created(record),
-                    offset_delta: record.offset_delta,
-                    headers: vec![owned_header(SCHEDULE_KEY, &key)],
-                    ..Record::default()
-                });
+                self.keep_trace(record, &key);
             }
             self.held.stored_keys.push(key.clone());
             self.set_newest(key, None);
         }
         self.rest.push((record, at), sent, loses_commands)?;
         Ok(Effect::Delivered)
+    }
+
+    /// Keeps the schedule key of a record that is stored without it. An undo must know that the record of this key was replaced, and not cancelled.
+    fn keep_trace(&mut self, record: &RecordRef<'_>, key: &[u8]) {
+        self.unstored.push(Record {
+            timestamp_delta: self.created(record),
+            offset_delta: record.offset_delta,
+            headers: vec![owned_header(SCHEDULE_KEY, key)],
+            ..Record::default()
+        });
     }
 
     fn note_placement(&mut self, record: &RecordRef<'_>) {
@@ -389,39 +404,6 @@ impl<'a> Split<'a> {
             headers: Vec::from_iter(before.message_id.map(|id| owned_header(MESSAGE_ID, id))),
             ..Record::default()
         }));
-    }
-
-    /// Writes the headers with which a record is held: only those that count, and the state of its schedule. Returns their number; `None` if
-    /// the record keeps its own.
-    fn write_held_headers(
-        &mut self,
-        record: &RecordRef<'_>,
-        (sent, parsed): (&ChronosHeaders<'_>, &ChronosHeaders<'_>),
-        state: Option<recurrence::State>,
-    ) -> Result<Option<usize>, Refused> {
-        let sent_key = sent.schedule_key()?;
-        let new_key = parsed.schedule_key()?.filter(|key| Some(*key) != sent_key);
-        if !parsed.has_reserved && new_key.is_none() && state.is_none() {
-            return Ok(None);
-        }
-        let keeps = |name: &[u8]| {
-            !(is_reserved(name)
-                || parsed.ignores(name)
-                || new_key.is_some() && name == SCHEDULE_KEY.as_bytes())
-        };
-        self.headers.clear();
-        let mut count = copy_headers(record, keeps, &mut self.headers)?;
-        let state = state.map(|state| state.to_string());
-        for (name, value) in [
-            (SCHEDULE_KEY, new_key),
-            (REPEAT_STATE, state.as_deref().map(str::as_bytes)),
-        ] {
-            if let Some(value) = value {
-                put_header(&mut self.headers, name.as_bytes(), value);
-                count += 1;
-            }
-        }
-        Ok(Some(count))
     }
 
     /// Holds a record with its own headers, or with the `header_count` ones that were written for it.

@@ -1,7 +1,12 @@
 //! Defines the records of the topic `dlq.pull.JOB`. **This is a disk format.**
 
+use common::applied;
+
 use super::state::Origin;
-use crate::{batch::Record, record_headers::MESSAGE_ID};
+use crate::{
+    batch::Record,
+    record_headers::{APPLIED, MESSAGE_ID},
+};
 
 /// The prefix of the record's own headers, so that none acts.
 const SOURCE: &[u8] = b"__dlq.source.";
@@ -49,6 +54,8 @@ impl<'a> Letter<'a> {
         }
         let suffix = again.map(|offset| format!("/{offset}")).unwrap_or_default();
         record.set(MESSAGE_ID, [&self.id, suffix.as_bytes()].concat());
+        // The defaults of the dead-letter topic must not delay or replace a dead letter.
+        record.set(APPLIED, applied::RESTORED.to_vec());
         record
     }
 

@@ -1,4 +1,4 @@
-//! Decides what a record of the inbox becomes. The result depends only on the record, so that each worker sends the same.
+//! Decides what a record of the inbox becomes. The result depends only on the record and the settings, so that each worker sends the same.
 
 use std::{borrow::Cow, collections::BTreeMap};
 
@@ -6,6 +6,9 @@ use base64::{Engine, prelude::BASE64_URL_SAFE_NO_PAD};
 use common::{
     applied,
     header_values::{number, span_ms, text, time_ms, unquoted},
+    record_defaults::{
+        Implied, ImpliedAction, OwnRequest, RecordDefaults, RecordFacts, schedule_key_of,
+    },
 };
 use proto::admin::v1 as pb;
 
@@ -74,6 +77,17 @@ impl<'a> Record<'a> {
     }
 }
 
+/// Returns the defaults for the records of a job. Its own options win over the settings of its topic.
+pub(super) fn defaults(options: &pb::PullOptions, of_topic: RecordDefaults) -> RecordDefaults {
+    RecordDefaults {
+        delay_ms: match options.after_ms {
+            0 => of_topic.delay_ms,
+            own => own,
+        },
+        key_is_schedule_key: options.key_is_schedule_key || of_topic.key_is_schedule_key,
+    }
+}
+
 /// The rules of a job.
 #[derive(Debug)]
 pub(super) struct Rules {
@@ -82,7 +96,9 @@ pub(super) struct Rules {
     inbox_id: String,
     /// The value of [`PULLED_FROM`].
     source: String,
+    /// The option of the job. Unlike the setting of the topic, it wins over the headers of a record.
     key_is_schedule_key: bool,
+    defaults: RecordDefaults,
     has_scheduler_headers: bool,
     goes_back: bool,
     /// The headers of other schedulers that set a time; `None` if the node does not say.
@@ -93,7 +109,7 @@ pub(super) struct Rules {
 
 impl Rules {
     pub(super) fn new(
-        options: &pb::PullOptions,
+        (options, of_topic): (&pb::PullOptions, RecordDefaults),
         state: &State,
         aliases: Option<Vec<String>>,
     ) -> Self {
@@ -107,6 +123,7 @@ impl Rules {
             },
             source,
             key_is_schedule_key: options.key_is_schedule_key,
+            defaults: defaults(options, of_topic),
             has_scheduler_headers: options.scheduler_headers,
             goes_back: options.back,
             aliases,
@@ -131,11 +148,62 @@ impl Rules {
     }
 
     /// Returns the schedule key of a record of the inbox.
-    pub(super) fn schedule_key<'r>(&self, record: &'r Record<'_>) -> Option<&'r [u8]> {
-        let of_record = record.key.filter(|_| self.key_is_schedule_key);
-        of_record
-            .or_else(|| record.header(SCHEDULE_KEY))
-            .map(unquoted)
+    pub(super) fn schedule_key(&self, record: &Record<'_>) -> Option<Vec<u8>> {
+        let of_record = (self.key_of_job(record)).or_else(|| self.implied(record).schedule_key);
+        let key = of_record.as_deref().or_else(|| record.header(SCHEDULE_KEY));
+        key.map(|key| unquoted(key).to_vec())
+    }
+
+    /// Returns the schedule key that the option of the job gives to a record.
+    fn key_of_job<'a>(&self, record: &Record<'a>) -> Option<Cow<'a, [u8]>> {
+        schedule_key_of(record.key.filter(|_| self.key_is_schedule_key)?)
+    }
+
+    /// Returns the commands that the defaults add to a record.
+    fn implied<'a>(&self, record: &Record<'a>) -> Implied<'a> {
+        let has = |name: &str| record.header(name).is_some();
+        let has_time = record.command(DELIVER_AT, applied::AT).is_some()
+            || record.command(DELIVER_AFTER, applied::AFTER).is_some()
+            || has(REPEAT)
+            || self.key_is_schedule_key && has(SCHEDULER_EPOCH)
+            || self.aliases.iter().flatten().any(|name| has(name));
+        let request = match (has(CANCEL), has_time) {
+            (true, _) => OwnRequest::CancelByKey,
+            (false, true) => OwnRequest::Time,
+            (false, false) => OwnRequest::None,
+        };
+        let own_key = match request {
+            OwnRequest::None => record.command(SCHEDULE_KEY, applied::KEY),
+            _ => record.header(SCHEDULE_KEY),
+        };
+        self.defaults.implied(RecordFacts {
+            key: record.key,
+            is_tombstone: record.value.is_none(),
+            has_schedule_key: own_key.is_some(),
+            request,
+        })
+    }
+
+    /// Gives a record its default delay as a header, so that it counts from the append like any other. The node handles tombstones.
+    fn add_default_delay(&self, record: &mut Record<'_>) {
+        if self.defaults.delay_ms == 0 {
+            return;
+        }
+        let Implied {
+            schedule_key,
+            action,
+        } = self.implied(record);
+        let ImpliedAction::Delay(delay_ms) = action else {
+            return;
+        };
+        // A copied schedule key would act beside the new time, and a copied time could contradict it.
+        if let Some(key) = schedule_key {
+            record.set(SCHEDULE_KEY, key);
+        } else if record.command(SCHEDULE_KEY, applied::KEY).is_none() {
+            record.remove(SCHEDULE_KEY);
+        }
+        record.remove(DELIVER_AT);
+        record.set(DELIVER_AFTER, delay_ms.to_string().into_bytes());
     }
 
     /// Returns the record to produce; `None` if it is dropped. The error is the reason of a dead letter.
@@ -153,8 +221,9 @@ impl Rules {
                 "header {CANCEL} must be the word key, beside {SCHEDULE_KEY}: an offset of the inbox is not a schedule id"
             ));
         }
-        if let Some(key) = record.key.filter(|_| self.key_is_schedule_key) {
-            record.set(SCHEDULE_KEY, key);
+        self.add_default_delay(&mut record);
+        if let Some((key, schedule_key)) = record.key.zip(self.key_of_job(&record)) {
+            record.set(SCHEDULE_KEY, schedule_key);
             if record.value.is_none() {
                 record.cancel();
             } else if self.has_scheduler_headers {
@@ -170,6 +239,9 @@ impl Rules {
                     .is_some_and(|(due, start)| due < start)
                 && Some(&origin.1.offset) < self.drops_below.get(&origin.0)
             {
+                if let Some(key) = self.implied(&record).schedule_key {
+                    record.set(SCHEDULE_KEY, key);
+                }
                 if record.header(SCHEDULE_KEY).is_none() {
                     return Ok(None);
                 }
@@ -260,84 +332,4 @@ impl Rules {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    const APPENDED: i64 = 1_800_000_000_000;
-
-    /// Returns the key and the headers about times and etf1 of a converted record.
-    fn converted(options: &pb::PullOptions, headers: &[(&str, &str)]) -> (bool, Vec<String>) {
-        let rules = Rules::new(options, &State::default(), Some(vec!["alias".into()]));
-        let headers = headers
-            .iter()
-            .map(|(name, value)| (name.as_bytes().into(), Some(value.as_bytes().into())));
-        let record = Record {
-            key: Some(b"k"),
-            value: Some(b"v"),
-            timestamp: APPENDED,
-            headers: headers.collect(),
-        };
-        let origin = Origin {
-            offset: 0,
-            epoch: None,
-            timestamp: APPENDED,
-        };
-        let record = rules.convert(record, (0, origin), true).unwrap().unwrap();
-        let names = [
-            DELIVER_AT,
-            DELIVER_AFTER,
-            DELIVER_SPREAD,
-            SCHEDULER_KEY,
-            SCHEDULER_TOPIC,
-            SCHEDULER_TIMESTAMP,
-        ];
-        let values = names
-            .iter()
-            .filter_map(|name| Some(text(record.header(name)?)?.to_owned()));
-        (record.key.is_some(), values.collect())
-    }
-
-    #[test]
-    fn times_count_from_the_append() {
-        let at = |ms: i64| (APPENDED + ms).to_string();
-        let after = (DELIVER_AFTER, "1s");
-        let spread = (DELIVER_SPREAD, "5000");
-        let soon = at(3_000);
-        let early = at(999);
-        for (headers, expected) in [
-            (vec![after], vec![at(1_000)]),
-            (vec![after, (REPEAT, "@every 1m")], vec![at(1_000)]),
-            (vec![spread], vec![at(0), "5000".into()]),
-            (
-                vec![after, spread, (DELIVER_BY, &soon)],
-                vec![at(1_000), "2000".into()],
-            ),
-            // The node drops this one, and counts it.
-            (vec![after, (DELIVER_BY, &early)], vec!["1s".into()]),
-            (vec![spread, ("alias", "60")], vec!["5000".into()]),
-        ] {
-            assert_eq!(
-                converted(&pb::PullOptions::default(), &headers).1,
-                expected,
-                "{headers:?}"
-            );
-        }
-    }
-
-    #[test]
-    fn a_record_for_etf1_gets_its_headers_and_no_key_of_the_schedule() {
-        let options = pb::PullOptions {
-            inbox: "schedules".into(),
-            back: true,
-            key_is_schedule_key: true,
-            scheduler_headers: true,
-            ..Default::default()
-        };
-        let added = ["k", "schedules", "1800000000"].map(String::from).to_vec();
-        assert_eq!(converted(&options, &[]), (false, added.clone()));
-        assert_eq!(
-            converted(&options, &[(SCHEDULER_TARGET_KEY, "video")]),
-            (true, added)
-        );
-    }
-}
+mod tests;

@@ -252,7 +252,7 @@ async fn objection(
         Some(key)
             if session
                 .sink
-                .holds_direct_record(letter.partition, key)
+                .holds_direct_record(letter.partition, &key)
                 .await? =>
         {
             open(

@@ -10,6 +10,7 @@ use super::{
     cursor::Cursor,
     inbox::Inbox,
     read_times::{NodeTime, ReadTimes},
+    record,
     start::{self, Settings},
     state::State,
     topic::{Sink, TIMEOUT, Topic},
@@ -165,7 +166,12 @@ impl<'a> Session<'a> {
         let mut session = Self {
             aliases: stored.header_aliases.map(|aliases| aliases.names),
             open_dead_letters: 0..0,
-            warnings: Warnings::find(settings, &inbox).await,
+            warnings: Warnings::find(
+                settings,
+                &inbox,
+                record::defaults(&settings.pull, topic.defaults),
+            )
+            .await,
             cursors: state.partitions.iter().cloned().map(Cursor::new).collect(),
             settings,
             inbox,
@@ -347,6 +353,9 @@ impl<'a> Session<'a> {
         };
         let pairs = (0..).zip(state.partitions.iter().zip(&self.state.partitions));
         let options = self.settings.job.options.clone().unwrap_or_default();
+        let defaults = record::defaults(&self.settings.pull, self.topic.defaults);
+        // Each old record of a key is overdue, but only its last one shows a silence. So none may be delivered before the inbox is read.
+        let debounces = defaults.delay_ms > 0 && defaults.key_is_schedule_key;
         let request = pb::SavePullStateRequest {
             job_id: self.settings.job.job_id.clone(),
             options: Some(self.settings.pull.clone()),
@@ -358,7 +367,7 @@ impl<'a> Session<'a> {
                 .collect(),
             value: serde_json::to_string(&state)?,
             inbox_partitions: Some(state.partitions.len().try_into()?),
-            delivers_before_ms: state.delivers_before,
+            delivers_before_ms: state.delivers_before.filter(|_| !debounces),
         };
         self.store
             .save_pull_state(request)

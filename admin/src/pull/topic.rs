@@ -9,6 +9,7 @@ use std::{
 
 use anyhow::{Context, ensure};
 use bytes::Bytes;
+use common::record_defaults::{DELAY_SETTING, KEY_SETTING, RecordDefaults};
 use kafka_protocol::{
     error::ResponseError as Kafka,
     messages::{
@@ -93,6 +94,7 @@ pub(super) struct Topic {
     pub(super) window_ms: i64,
     pub(super) batch_bytes_max: usize,
     pub(super) is_compacted: bool,
+    pub(super) defaults: RecordDefaults,
     checks_partition: bool,
 }
 
@@ -216,6 +218,11 @@ impl Sink {
             window_ms,
             batch_bytes_max: setting(BYTES_MAX)?.parse()?,
             is_compacted: setting("cleanup.policy")?.contains("compact"),
+            // A node of release 0.3.0 lacks these settings.
+            defaults: RecordDefaults {
+                delay_ms: setting(DELAY_SETTING).map_or(Ok(0), |text| text.parse::<i64>())?,
+                key_is_schedule_key: setting(KEY_SETTING).is_ok_and(|text| text == "true"),
+            },
             checks_partition: setting(PARTITION_CHECK)? == "true",
         }))
     }

@@ -145,7 +145,7 @@ struct Transfer<'r, 's> {
 /// Pulls until the session must end.
 pub(super) async fn run(session: &mut Session<'_>, worker: &mut Worker<'_>) -> anyhow::Result<()> {
     let rules = Rules::new(
-        &session.settings.pull,
+        (&session.settings.pull, session.topic.defaults),
         &session.state,
         session.aliases.clone(),
     );

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use common::record_defaults::RecordDefaults;
 use tokio::time::Instant;
 
 use super::{inbox::Inbox, start::Settings};
@@ -18,13 +19,15 @@ pub(super) struct Warnings {
 }
 
 impl Warnings {
-    pub(super) async fn find(settings: &Settings, inbox: &Inbox) -> Self {
+    pub(super) async fn find(settings: &Settings, inbox: &Inbox, defaults: RecordDefaults) -> Self {
         let pull = &settings.pull;
-        // The inbox of etf1 is compacted by schedule key, and each of its records names its own topic.
-        let is_checked = !pull.key_is_schedule_key;
-        let is_compacted = is_checked && inbox.is_compacted(&pull.inbox).await == Some(true);
+        // If the record key is the schedule key, only the last record of a key counts anyway.
+        let is_compacted =
+            !defaults.key_is_schedule_key && inbox.is_compacted(&pull.inbox).await == Some(true);
         let prefix = (settings.job.options.as_ref()).map_or("", |options| &options.topic_prefix);
-        let back = (pull.back && is_checked).then(|| format!("{prefix}{}", pull.topic));
+        // Each record for etf1 has its own time, and names its own topic.
+        let may_be_of_etf1 = pull.key_is_schedule_key && defaults.delay_ms == 0;
+        let back = (pull.back && !may_be_of_etf1).then(|| format!("{prefix}{}", pull.topic));
         Self {
             of_inbox: is_compacted.then(|| {
                 format!(

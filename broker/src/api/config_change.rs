@@ -57,6 +57,11 @@ pub(super) fn check_level(
         (topic_config::LOST_IDS, Level::COPIED_IDS),
         (topic_config::PARTITIONER, Level::SCHEDULE_SETTINGS),
         (topic_config::ENDED_SCHEDULES, Level::SCHEDULE_SETTINGS),
+        (
+            common::record_defaults::DELAY_SETTING,
+            Level::RECORD_DEFAULTS,
+        ),
+        (common::record_defaults::KEY_SETTING, Level::RECORD_DEFAULTS),
     ] {
         if of_topic.contains_key(name) && image.has_members() {
             let allowed = image.level.require(level, format_args!("{name}"));

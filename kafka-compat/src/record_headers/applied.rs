@@ -33,7 +33,7 @@ impl ChronosHeaders<'_> {
         applied::is_copied(self.applied, letter, value)
     }
 
-    /// Returns whether the record is a delivered one that returns from a backup.
+    /// Returns whether the record is stored as it is, like a delivered one that returns from a backup.
     pub(crate) fn is_restored(&self) -> bool {
         applied::is_restored(self.applied)
     }
@@ -45,7 +45,7 @@ impl ChronosHeaders<'_> {
 
     /// Returns whether the schedule key has acted before.
     pub(crate) fn has_copied_key(&self) -> bool {
-        self.is_copied(KEY, self.schedule_key)
+        !self.has_implied_key && self.is_copied(KEY, self.schedule_key)
     }
 
     /// Returns whether the deadline has acted before.

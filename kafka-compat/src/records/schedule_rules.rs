@@ -1,9 +1,9 @@
 //! The rules by which a partition holds records.
 
-use common::partitioner::Partitioner;
+use common::{partitioner::Partitioner, record_defaults::RecordDefaults};
 use storage::units::DueTime;
 
-/// The rules for the schedule keys and recurring schedules of a partition.
+/// The rules for the schedule keys, recurring schedules and defaults of a partition. Only the batches of producers have them.
 #[derive(Clone, Debug)]
 pub struct ScheduleRules {
     /// The time zones of the node.
@@ -16,6 +16,8 @@ pub struct ScheduleRules {
     pub checked: CheckedKeys,
     /// A record of a pull job was not sent to its inbox before this time; `None` if the partition waits for no inbox.
     pub pulled_since_ms: Option<i64>,
+    /// The settings that stand in for missing headers.
+    pub defaults: RecordDefaults,
 }
 
 /// The records whose partition is checked.
@@ -44,6 +46,7 @@ impl ScheduleRules {
             partition_count: 1,
             checked: CheckedKeys::None,
             pulled_since_ms: None,
+            defaults: RecordDefaults::default(),
         }
     }
 

@@ -1,5 +1,6 @@
 //! Decides what the headers of a produced record ask for. These functions change nothing, so a record that they refuse can be set aside.
 
+use common::record_defaults::{Implied, ImpliedAction, RecordDefaults};
 use storage::{batch::BatchHeader, record::RecordRef};
 
 use super::timing::{self, Timing};
@@ -22,6 +23,21 @@ pub(super) fn acting<'a>(sent: &ChronosHeaders<'a>, rules: &RecordRules) -> Chro
         return sent.with_key_of(rules.headers);
     }
     sent.without_copied_times().with_key_of(rules.headers)
+}
+
+/// Returns the commands that the defaults of the topic add to a record with these [acting] headers.
+pub(super) fn implied<'r>(
+    record: &RecordRef<'r>,
+    parsed: &ChronosHeaders<'_>,
+    defaults: RecordDefaults,
+    rules: &RecordRules,
+) -> Implied<'r> {
+    let mut implied = defaults.implied(parsed.facts(record));
+    // A compacted topic needs the tombstone to delete its key. It is stored at once, and so replaces the held record.
+    if implied.action == ImpliedAction::Cancel && rules.keys_of.is_some() {
+        implied.action = ImpliedAction::None;
+    }
+    implied
 }
 
 /// Returns the effect of a record with these [acting] headers.

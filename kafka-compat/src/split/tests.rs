@@ -1,3 +1,5 @@
+mod defaults;
+
 use storage::{batch::build_batch, frame::HoldFrame};
 
 use super::*;

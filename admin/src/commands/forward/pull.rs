@@ -159,7 +159,11 @@ async fn misplaced_keys(target: &Target) -> Vec<pb::HealthProblem> {
 fn text(job: &pb::ForwardJob) -> String {
     let (id, options) = (&job.job_id, job.options.clone().unwrap_or_default());
     let pb::PullOptions {
-        inbox, topic, back, ..
+        inbox,
+        topic,
+        back,
+        after_ms,
+        ..
     } = options.pull.unwrap_or_default();
     if job.state() == pb::ForwardJobState::Paused {
         let effect = if job.deliveries_wait {
@@ -178,6 +182,12 @@ fn text(job: &pb::ForwardJob) -> String {
         "pulling {inbox} from {} into {topic} (job {id})",
         options.bootstrap_servers
     )];
+    lines.extend((after_ms > 0).then(|| {
+        format!(
+            "records without a time of their own are held for {}",
+            crate::time::spoken(after_ms)
+        )
+    }));
     lines.extend(back.then(|| format!("the forward job {topic}.back writes the records to the topic {}{topic} there when they are due", options.topic_prefix)));
     lines.extend(describe::problems(job));
     lines.extend((back && options.external_worker).then(|| {

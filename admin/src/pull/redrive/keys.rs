@@ -72,7 +72,7 @@ impl<'r> Keys<'r> {
     /// Returns the keys of a record. A cancel is not delivered, so its record key replaces nothing.
     pub(super) fn of(&self, record: &Record<'_>) -> Vec<Key> {
         let mut keys = Vec::new();
-        keys.extend((self.rules.schedule_key(record)).map(|key| Key::Schedule(key.to_vec())));
+        keys.extend((self.rules.schedule_key(record)).map(Key::Schedule));
         if record.header(CANCEL).is_none() {
             let own = record.key.filter(|_| self.is_topic_compacted);
             keys.extend(own.map(|key| Key::Record(key.to_vec())));

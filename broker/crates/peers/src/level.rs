@@ -66,9 +66,11 @@ impl Level {
     pub const CANCELS: Self = Self(4);
     /// Topics choose their partitioner, and whether they remember ended schedules.
     pub const SCHEDULE_SETTINGS: Self = Self(4);
+    /// Topics delay records without headers, and take record keys as schedule keys.
+    pub const RECORD_DEFAULTS: Self = Self(4);
     /// Deliveries wait until the pull job has read its inbox.
     pub const INBOX_WAITS: Self = Self(4);
-    /// Jobs take requests of operators, report dead letters, and have options for partitioners, the way back and the headers of etf1.
+    /// Jobs take requests of operators, report dead letters, and have options for partitioners, the way back, a delay and the headers of etf1.
     pub const JOB_REQUESTS: Self = Self(4);
     /// The metadata has the newest generation of the backup, and the times that do not count for retention after a restore.
     pub const BACKUP_STATE: Self = Self(4);

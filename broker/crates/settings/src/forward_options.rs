@@ -196,6 +196,9 @@ pub struct PullOptions {
     /// Whether records get the headers and the key with which the scheduler of etf1 delivers them.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_scheduler_headers: bool,
+    /// The delay of records without a time of their own.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub after_ms: Option<i64>,
 }
 
 impl PullOptions {
@@ -243,6 +246,8 @@ impl PullOptions {
                 "pull.overdue",
                 "old records may be overdue; choose deliver or drop with --overdue or pull.overdue",
             )
+        } else if self.after_ms.is_some_and(i64::is_negative) {
+            ("pull.after_ms", "must not be negative")
         } else if self.back && job.dead_letter_topic == self.inbox {
             ("dead_letter_topic", "is the inbox; name another topic")
         } else if self.has_scheduler_headers && !self.key_is_schedule_key {
@@ -281,6 +286,7 @@ impl ForwardOptions {
         match &self.pull {
             _ if self.client_settings.contains_key(PARTITIONER) => Some("a partitioner"),
             Some(pull) if pull.has_scheduler_headers => Some("adding the headers of etf1"),
+            Some(pull) if pull.after_ms.is_some() => Some("a delay for pulled records"),
             Some(_) if self.has_forward_options() => Some("an option for the way back"),
             _ => None,
         }

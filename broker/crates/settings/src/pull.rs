@@ -1,6 +1,6 @@
 //! Reads the pull job that the settings define.
 
-use common::header_values::time_ms;
+use common::{header_values::time_ms, record_defaults::check_delay};
 
 use crate::{
     ConfigError, ForwardOptions, InvalidOption, Loaded, PullOptions,
@@ -8,6 +8,7 @@ use crate::{
     forward_options::{EARLIEST, LATEST},
 };
 
+const AFTER: &str = "pull.after.ms";
 const WAIT_FOR_INBOX: &str = "pull.wait.for.inbox";
 
 pub(super) fn job(l: &Loaded) -> Result<Option<(String, ForwardOptions)>, ConfigError> {
@@ -30,6 +31,9 @@ pub(super) fn job(l: &Loaded) -> Result<Option<(String, ForwardOptions)>, Config
         let parsed = text.to_ascii_lowercase().parse();
         parsed.map_err(|_| l.invalid(WAIT_FOR_INBOX, "allowed values: true, false"))
     });
+    let after_ms = l.number(AFTER)?;
+    check_delay(after_ms, l.number("schedule.max.delay.ms")?)
+        .map_err(|why| l.invalid(AFTER, &why))?;
     let options = ForwardOptions {
         bootstrap_servers: list(l.text("pull.bootstrap.servers")).join(","),
         client_settings: client_settings(l.text("pull.client")),
@@ -40,6 +44,7 @@ pub(super) fn job(l: &Loaded) -> Result<Option<(String, ForwardOptions)>, Config
             start: start.transpose()?,
             drops_overdue: drops_overdue.transpose()?,
             waits_for_inbox: waits_for_inbox.transpose()?,
+            after_ms: Some(after_ms).filter(|ms| *ms != 0),
             key_is_schedule_key: l.flag("pull.key.is.schedule.key")?,
             has_scheduler_headers: l.flag("pull.scheduler.headers")?,
         }),
@@ -60,6 +65,7 @@ pub(super) fn job(l: &Loaded) -> Result<Option<(String, ForwardOptions)>, Config
             "topic_prefix" => "pull.prefix",
             "dead_letter_topic" => "pull.dead.letter.topic",
             "pull.scheduler_headers" => "pull.scheduler.headers",
+            "pull.after_ms" => AFTER,
             key => key,
         };
         l.invalid(key, &why)

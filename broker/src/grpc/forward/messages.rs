@@ -21,6 +21,7 @@ pub(super) fn read_pull(options: pb::PullOptions) -> PullOptions {
         start: options.start,
         waits_for_inbox: options.wait_for_inbox,
         has_scheduler_headers: options.scheduler_headers,
+        after_ms: Some(options.after_ms).filter(|ms| *ms != 0),
         key_is_schedule_key: options.key_is_schedule_key,
     }
 }
@@ -39,6 +40,7 @@ fn pull_to_proto(options: PullOptions) -> pb::PullOptions {
         overdue: overdue.into(),
         wait_for_inbox: options.waits_for_inbox,
         scheduler_headers: options.has_scheduler_headers,
+        after_ms: options.after_ms.unwrap_or(0),
         key_is_schedule_key: options.key_is_schedule_key,
     }
 }

@@ -21,6 +21,7 @@ use crate::{
     job::ClientSettings,
     key_value::key_value,
     stop_requests::StopRequests,
+    time::span_ms,
 };
 
 /// How long a new job may take to start, and how long it may have a problem meanwhile.
@@ -57,6 +58,9 @@ pub struct StartArgs {
     /// The treatment of records that were due before the job; required unless it begins at the end
     #[arg(long, value_name = "ACTION", value_parser = ["deliver", "drop"])]
     overdue: Option<String>,
+    /// Delay of records that have no delivery time of their own, such as 10m [default: the topic's chronos.deliver.after.ms]
+    #[arg(long, value_name = "SPAN", allow_hyphen_values = true, value_parser = span_ms)]
+    after: Option<i64>,
     /// The record key is the schedule key, a tombstone cancels, and scheduler-epoch is a delivery time
     #[arg(long)]
     key_is_schedule_key: bool,
@@ -112,6 +116,7 @@ impl StartArgs {
                     back: self.back,
                     start: self.start,
                     overdue: overdue.into(),
+                    after_ms: self.after.unwrap_or(0),
                     key_is_schedule_key: self.key_is_schedule_key,
                     scheduler_headers: self.scheduler_headers,
                     wait_for_inbox: self.wait_for_inbox,
@@ -137,6 +142,15 @@ fn check_change(old: &pb::ForwardJob, new: &pb::ForwardJobOptions) -> anyhow::Re
     );
 
     Ok(())
+}
+
+/// Returns an option that a node of an earlier release has dropped from the job.
+fn ignored_option(wanted: &pb::ForwardJobOptions, job: &pb::ForwardJob) -> Option<&'static str> {
+    let (wanted, stored) = (wanted.pull.as_ref()?, pull_options(job)?);
+    if wanted.scheduler_headers && !stored.scheduler_headers {
+        return Some("--scheduler-headers");
+    }
+    (wanted.after_ms != stored.after_ms).then_some("--after")
 }
 
 /// Asks for a job until it `is_started`. Returns why it is not, if a problem lasts or the user interrupts. At first, the job can still
@@ -196,17 +210,9 @@ pub(super) async fn run(
             });
     let mut stop = StopRequests::new(false)?;
     let job = created?.into_inner().job.unwrap_or_default();
-    let has_headers = |options: &pb::ForwardJobOptions| {
-        (options.pull.as_ref()).is_some_and(|pull| pull.scheduler_headers)
-    };
-    if has_headers(&options) && !job.options.as_ref().is_some_and(has_headers) {
-        return undo(
-            client,
-            &job,
-            old,
-            "the release of the node lacks --scheduler-headers",
-        )
-        .await;
+    if let Some(option) = ignored_option(&options, &job) {
+        let why = format!("the release of the node lacks {option}");
+        return undo(client, &job, old, &why).await;
     }
     if options.external_worker {
         return Ok(job);

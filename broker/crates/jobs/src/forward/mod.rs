@@ -238,6 +238,10 @@ impl ForwardJobs {
             };
             allowed.map_err(|error| ForwardError::Conflict(error.to_string()))?;
         }
+        if let Some(after_ms) = options.pull.as_ref().and_then(|pull| pull.after_ms) {
+            common::record_defaults::check_delay(after_ms, self.config.get().schedule_max_delay_ms)
+                .map_err(ForwardError::Conflict)?;
+        }
         if let Some(option) = options.option_of_level_4() {
             self.require_requests(option)?;
         }

@@ -77,6 +77,12 @@ impl ForwardJobs {
                 "the deliveries of the job {id} wait for its inbox, which needs a worker of release 0.4.0 or later; upgrade this chronosctl, or repeat pull start with --replace --wait-for-inbox=false"
             )));
         }
+        if of_job.is_some_and(|pull| pull.after_ms.is_some()) && request.inbox_partitions.is_none()
+        {
+            return Err(ForwardError::Conflict(format!(
+                "the job {id} delays its records, which needs a worker of release 0.4.0 or later; upgrade this chronosctl"
+            )));
+        }
         if version == 0
             && self.pull_state(id, of_worker)?.version == 0
             && image.pull_states.len() >= STATES_MAX

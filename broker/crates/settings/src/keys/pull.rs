@@ -1,9 +1,9 @@
 //! The settings of pulling from another Kafka cluster.
 
 use super::key::{Key, key};
-use crate::kind::Kind;
+use crate::kind::{I64, Kind};
 
-pub(super) const KEYS: [Key; 14] = [
+pub(super) const KEYS: [Key; 15] = [
     key(
         "pull.bootstrap.servers",
         Kind::Text,
@@ -63,6 +63,12 @@ pub(super) const KEYS: [Key; 14] = [
         Kind::Text,
         "",
         "The rule for records that were due before the job began: deliver or drop. Required unless the start is latest.",
+    ),
+    key(
+        "pull.after.ms",
+        Kind::Long(0, I64),
+        "0",
+        "Delay of a pulled record that has no delivery time of its own, in milliseconds. With 0, the topic's chronos.deliver.after.ms applies.",
     ),
     key(
         "pull.key.is.schedule.key",

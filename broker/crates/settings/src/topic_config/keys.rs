@@ -1,5 +1,7 @@
 //! The table of topic settings: those of Kafka 4.3 with its types, limits and defaults, and our own, which begin with `chronos.`.
 
+use common::record_defaults::{DELAY_SETTING, KEY_SETTING};
+
 use crate::{CODECS, Config, Kind};
 
 /// A setting of a topic.
@@ -64,7 +66,7 @@ const I32: i64 = i32::MAX as i64;
 const I64: i64 = i64::MAX;
 
 /// All topic settings, sorted by name.
-pub(super) const TOPIC_KEYS: [Key; 46] = [
+pub(super) const TOPIC_KEYS: [Key; 48] = [
     acts(
         super::COPIED_HEADERS,
         Kind::OneOf(&["ignore", "obey"]),
@@ -84,13 +86,25 @@ pub(super) const TOPIC_KEYS: [Key; 46] = [
         "How long a message id is remembered, in milliseconds. A record whose chronos-message-id is remembered in its partition is a duplicate and is not appended. 0 turns this off.",
     ),
     acts(
+        DELAY_SETTING,
+        Kind::Long(0, I64),
+        Value("0"),
+        "Delay of a produced or pulled record that has no delivery time of its own, in milliseconds. Cancels and recurring schedules get no delay. 0 turns this off.",
+    ),
+    acts(
         super::INVALID_HEADERS,
         Kind::OneOf(&["refuse", "set-aside"]),
         Value("refuse"),
         "What happens to a record with an invalid chronos- header. With refuse, its whole batch is refused. With set-aside, the other records are stored, and this one is held until an operator reschedules or cancels it.",
     ),
     acts(
-        "chronos.schedule.enable",
+        KEY_SETTING,
+        Kind::Bool,
+        Value("false"),
+        "Use the key of a produced or pulled record as its schedule key, unless a header sets one. A tombstone then cancels the held record of its key.",
+    ),
+    acts(
+        super::SCHEDULE_ENABLE,
         Kind::Bool,
         Value("true"),
         "Act on the chronos- headers of produced records. If false, records are appended at once, and duplicates are not detected.",

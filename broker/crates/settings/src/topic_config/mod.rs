@@ -8,11 +8,14 @@ mod resolve;
 
 use std::collections::BTreeMap;
 
+use common::record_defaults::{self, DELAY_SETTING, KEY_SETTING};
 pub use resolve::TopicConfig;
 
 use self::keys::{Fallback, Key, Support, TOPIC_KEYS};
 use crate::{Config, ConfigEntry, Kind, Synonym, earlier_value, find_key, source, throttles};
 
+/// The setting that lets headers act.
+const SCHEDULE_ENABLE: &str = "chronos.schedule.enable";
 /// The setting that limits the deliveries of held records.
 pub const MAX_DELIVERIES: &str = "chronos.schedule.max.deliveries.per.second";
 /// The setting that keeps a schedule in one partition.
@@ -43,6 +46,12 @@ pub fn validate_changed(
     for (name, value) in own.iter().filter(|(name, _)| is_changed(name)) {
         validate_one(name, value)?;
     }
+    if [DELAY_SETTING, KEY_SETTING, SCHEDULE_ENABLE]
+        .into_iter()
+        .any(&is_changed)
+    {
+        validate_record_defaults(own, broker)?;
+    }
     if !(is_changed("min.compaction.lag.ms") || is_changed("max.compaction.lag.ms")) {
         return Ok(());
     }
@@ -51,6 +60,21 @@ pub fn validate_changed(
     if min > max {
         return Err(format!(
             "conflict topic config setting min.compaction.lag.ms ({min}) > max.compaction.lag.ms ({max})"
+        ));
+    }
+    Ok(())
+}
+
+/// Fails if the defaults for records could not act.
+fn validate_record_defaults(own: &BTreeMap<String, String>, broker: &Config) -> Result<(), String> {
+    let config = TopicConfig::resolve(own, broker);
+    let delay_ms = config.record_defaults.delay_ms;
+    record_defaults::check_delay(delay_ms, broker.schedule_max_delay_ms).map_err(|why| {
+        format!("Invalid value {delay_ms} for configuration {DELAY_SETTING}: {why}")
+    })?;
+    if config.record_defaults.is_set() && !config.schedule_enable {
+        return Err(format!(
+            "{DELAY_SETTING} and {KEY_SETTING} need {SCHEDULE_ENABLE}=true; remove them, or set that"
         ));
     }
     Ok(())
@@ -373,6 +397,27 @@ mod tests {
             format!("conflict topic config setting {least} (60) > {most} (50)")
         );
         assert_eq!(error_of(&[(least, "60"), (most, "60")]), "");
+    }
+
+    #[test]
+    fn defaults_for_records_are_refused_if_they_cannot_act() {
+        let broker = broker(&["schedule.max.delay.ms=5000"]);
+        let disabled = (SCHEDULE_ENABLE, "false");
+        for (own, expected) in [
+            (vec![(DELAY_SETTING, "5000"), (KEY_SETTING, "TRUE")], None),
+            (vec![(DELAY_SETTING, "0"), disabled], None),
+            (vec![(DELAY_SETTING, "5001")], Some("schedule.max.delay.ms")),
+            (vec![(DELAY_SETTING, "-1")], Some("at least 0")),
+            (vec![(DELAY_SETTING, "5s")], Some("Not a number")),
+            (vec![(KEY_SETTING, "yes")], Some("true or false")),
+            (vec![(KEY_SETTING, "true"), disabled], Some("enable=true")),
+        ] {
+            let own = own.iter().map(|(k, v)| ((*k).to_owned(), (*v).to_owned()));
+            match (validate(&own.collect(), &broker), expected) {
+                (Err(why), Some(part)) => assert!(why.contains(part), "{why}"),
+                (result, _) => assert!(result.is_ok() && expected.is_none(), "{result:?}"),
+            }
+        }
     }
 
     #[test]

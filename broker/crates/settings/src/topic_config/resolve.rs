@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
+use common::record_defaults::{DELAY_SETTING, KEY_SETTING, RecordDefaults};
 use kafka_compat::{
     compress::Codec,
     record_headers::{Arrival, HeaderRules},
@@ -17,6 +18,8 @@ use crate::Config;
 pub struct TopicConfig {
     /// `chronos.schedule.enable`
     pub schedule_enable: bool,
+    /// `chronos.deliver.after.ms` and `chronos.key.is.schedule.key`
+    pub record_defaults: RecordDefaults,
     /// `chronos.dedup.window.ms`; 0 if `chronos.schedule.enable` is false, because headers are not read then.
     pub dedup_window_ms: i64,
     /// Whether `chronos.dedup.lost.ids` is `free`.
@@ -74,9 +77,13 @@ impl TopicConfig {
             file_delete_delay_ms: number("file.delete.delay.ms"),
             keys_max: broker.cleaner.keys_max(),
         };
-        let schedule_enable = is_true(&text("chronos.schedule.enable"));
+        let schedule_enable = is_true(&text(super::SCHEDULE_ENABLE));
         Self {
             schedule_enable,
+            record_defaults: RecordDefaults {
+                delay_ms: number(DELAY_SETTING),
+                key_is_schedule_key: is_true(&text(KEY_SETTING)),
+            },
             dedup_window_ms: if schedule_enable {
                 number("chronos.dedup.window.ms")
             } else {
@@ -125,7 +132,7 @@ impl TopicConfig {
         }
     }
 
-    /// Returns the rules for batches of partition `index` of `topic`, without header rules, aliases, message ids and schedules: callers that need them add them.
+    /// Returns the rules for batches of partition `index` of `topic`, without header rules, aliases, message ids, schedules and defaults: callers that need them add them.
     /// `moved_ms` is how far a test has moved the clock ahead of that of clients.
     pub fn record_rules(
         &self,

@@ -327,6 +327,7 @@ fn rules(
             partition: index.unsigned_abs() as usize,
             partition_count: topic.partitions.len(),
             pulled_since_ms: partition.inbox_wait().pulled_since_ms(),
+            defaults: config.record_defaults,
             checked: if is_checked(&request.broker.metadata.image(), topic) {
                 CheckedKeys::All
             } else if config.checks_partition {

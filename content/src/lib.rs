@@ -4,8 +4,10 @@ mod avro;
 mod matcher;
 mod protobuf;
 mod registry;
+mod shown_json;
 
 pub use self::{
     matcher::Matcher,
     registry::{Decoded, Part, Registry, has_schema_id},
+    shown_json::readable,
 };

@@ -6,7 +6,7 @@ use memchr::{memchr, memmem};
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
-use crate::{Part, Registry};
+use crate::{Part, Registry, shown_json::Fragment};
 
 /// Larger JSON is not parsed: its tree takes many times its size.
 const JSON_BYTES_MAX: usize = 2 << 20;
@@ -25,7 +25,7 @@ const UNSEARCHED_HEADERS: [&[u8]; 6] = [
 /// Conditions of which each must hold in the key, the value or a header.
 #[derive(Clone, Debug)]
 pub struct Matcher {
-    contains: Option<String>,
+    contains: Option<(String, Fragment)>,
     /// The path of a field, and its value.
     field: Option<(String, String)>,
 }
@@ -53,7 +53,8 @@ impl Matcher {
                 serde_json::from_str(value).unwrap_or_else(|_| value.to_owned()),
             )),
         };
-        let contains = (!contains.is_empty()).then(|| contains.to_owned());
+        let contains =
+            (!contains.is_empty()).then(|| (contains.to_owned(), Fragment::new(contains)));
         Ok((contains.is_some() || field.is_some()).then_some(Self { contains, field }))
     }
 
@@ -65,11 +66,8 @@ impl Matcher {
         value: Option<&'a [u8]>,
         headers: impl Iterator<Item = (&'a [u8], Option<&'a [u8]>)>,
     ) -> Result<bool, String> {
-        let (mut text, mut field, mut problem) = (
-            self.contains.as_deref(),
-            self.field.as_ref(),
-            None::<String>,
-        );
+        let (mut text, mut field, mut problem) =
+            (self.contains.as_ref(), self.field.as_ref(), None::<String>);
         let headers = headers.flat_map(|(name, value)| {
             [
                 (Some(name), None),
@@ -99,7 +97,11 @@ impl Matcher {
             let mut json = |check: &dyn Fn(&RawValue) -> Result<bool, String>| {
                 check_json(bytes, check).map_err(|why| problem = Some(why)) == Ok(true)
             };
-            text.take_if(|text| has(text) || has_escapes && json(&|json| has_text(json, text, 0)));
+            text.take_if(|(text, fragment)| {
+                has(text)
+                    || fragment.is_in(bytes)
+                    || has_escapes && json(&|json| has_text(json, text, 0))
+            });
             // A number can have other zeros at its end.
             field.take_if(|(path, value)| {
                 (has_escapes || has(value.trim_end_matches(['0', '.'])))
@@ -247,6 +249,7 @@ mod tests {
         let value = br#"{"by": {"id": 42, "name": "M\u00fcller"}, "items": [{"sku": "a"}, {"sku": "b"}], "a.b": true, "sum": 9.5}"#;
         for (contains, field) in [
             ("Müll", ""),
+            (r#""id":42,"name":"Müller""#, ""),
             ("st-4", "by.id=42"),
             ("trace", "$.items.sku = \"b\""),
             ("", "a.b=true"),

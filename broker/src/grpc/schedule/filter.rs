@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
 use data_plane::Broker;
+use jobs::replay::Wanted;
 use kafka_compat::record_headers::SET_ASIDE_DUE;
 use partition::{Partition, held::read::HeldRecord};
 use proto::admin::v1 as pb;
@@ -18,8 +18,9 @@ pub(super) struct Filter {
     pub(super) after: DueTime,
     pub(super) before: DueTime,
     pub(super) is_recurring: bool,
-    key: Option<Bytes>,
-    header: Option<pb::Header>,
+    content: Wanted,
+    /// The name of a header that must be null. A replay takes any value for it; a cancel must not.
+    null_header: Option<String>,
 }
 
 impl Filter {
@@ -39,13 +40,19 @@ impl Filter {
             let why = "must not be before deliver_after";
             return Err(invalid("filter.deliver_before", why));
         }
+        let header = filter.header.clone();
+        let header = header.map(|header| (header.key, header.value.map(Vec::from)));
         Ok(Self {
             partitions: lookup::partitions(broker, &filter.topic, &filter.partitions)?,
             after: DueTime(after.unwrap_or(0)),
             before: DueTime(before.unwrap_or(i64::MAX)),
             is_recurring: filter.recurring,
-            key: filter.key.clone(),
-            header: filter.header.clone(),
+            null_header: (header.clone()).and_then(|(name, value)| value.is_none().then_some(name)),
+            content: Wanted {
+                key: filter.key.clone().map(Vec::from),
+                header,
+                ..Wanted::default()
+            },
         })
     }
 
@@ -59,7 +66,7 @@ impl Filter {
 
     /// Whether the filter needs the content of records, so that they must be read.
     pub(super) fn looks_into_records(&self) -> bool {
-        self.key.is_some() || self.header.is_some() || self.is_recurring
+        self.content != Wanted::default() || self.is_recurring
     }
 
     pub(super) fn fits(&self, held: &HeldRecord) -> bool {
@@ -69,11 +76,8 @@ impl Filter {
     }
 
     pub(super) fn fits_content(&self, record: &Record) -> bool {
-        (self.key.is_none() || record.key == self.key)
-            && self.header.as_ref().is_none_or(|header| {
-                record
-                    .last_header(&header.key)
-                    .is_some_and(|value| *value == header.value)
-            })
+        self.content.fits_content(record)
+            && (self.null_header.as_ref())
+                .is_none_or(|name| record.last_header(name) == Some(&None))
     }
 }

@@ -1,4 +1,4 @@
-//! The filter of a replay.
+//! The filter of a replay. Filters of held records use it for keys and headers, too.
 
 use kafka_compat::record_headers::MESSAGE_ID;
 use serde::{Deserialize, Serialize};
@@ -21,6 +21,11 @@ pub struct Wanted {
 
 impl Wanted {
     pub(super) fn fits(&self, timestamp: i64, record: &Record) -> bool {
+        self.is_in_time(timestamp) && self.fits_content(record)
+    }
+
+    /// Returns whether the key and the headers of a record match. Of several headers with one name, one must match.
+    pub fn fits_content(&self, record: &Record) -> bool {
         let has = |name: &str, value: Option<&[u8]>| {
             let mut headers = record.headers.iter();
             headers.any(|(found, its)| {
@@ -28,8 +33,7 @@ impl Wanted {
             })
         };
         let header = self.header.as_ref();
-        self.is_in_time(timestamp)
-            && (self.key.is_none() || record.key.as_deref() == self.key.as_deref())
+        (self.key.is_none() || record.key.as_deref() == self.key.as_deref())
             && header.is_none_or(|(name, value)| has(name, value.as_deref()))
             && (self.message_id.as_ref()).is_none_or(|id| has(MESSAGE_ID, Some(id.as_bytes())))
     }

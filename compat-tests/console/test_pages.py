@@ -177,6 +177,9 @@ def test_a_dead_letter_is_redriven(cluster: Cluster, browser: Browser, name: str
         assert confirm(page) == "Redriven: 1 record."
         page.goto(f"group?group={name}")
         expect(page.locator("#letters")).to_contain_text("No open dead letter")
+        for change, outcome in ("Pause", "The group is paused."), ("Resume", "The group is resumed."):
+            click(page, change)
+            assert review(page) == f"chronosctl group {change.lower()} {name}" and confirm(page) == outcome
         page.goto(f"topic?topic=dlq.{name}")
         expect(page.locator("#records tbody")).to_contain_text("Redriven")
         page.goto(f"delete-topic?topic=dlq.{name}")

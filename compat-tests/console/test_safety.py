@@ -62,6 +62,15 @@ def log_in(page: Page, user: str, password: str = PASSWORD) -> None:
     click(page, "Log in")
 
 
+def offered(page: Page) -> set[str]:
+    """Returns the titles of the actions on the main pages."""
+    titles = set()
+    for address in ("", "held?topic=open", "held-record?topic=open&partition=0&id=1", "schedules", "topics", "topic?topic=open", "jobs"):
+        page.goto(address)
+        titles.update(page.locator("a.button[href*='back=']").all_inner_texts())
+    return titles
+
+
 def test_a_user_sees_and_does_only_what_the_acls_allow(scratch: Path, browser: Browser) -> None:
     """Ann may read one topic."""
     (scratch / "password").write_text(PASSWORD)
@@ -95,6 +104,8 @@ def test_a_user_sees_and_does_only_what_the_acls_allow(scratch: Path, browser: B
                 assert "secret" not in page.content() and "retention.ms" not in page.content(), address
             page.goto("held")
             expect(page.locator("#records")).to_contain_text("open reminder")
+            assert not page.get_by_role("checkbox").count()
+            assert offered(page) == set()
             held, record = "partition=0&id=1", "partition=0&offset=0"
             reads = ("topic?", f"record?{record}&", f"held-record?{held}&", f"download?{record}&", f"download?{held}&", f"produce?source=record&{record}&")
             for address in [f"{read}topic=secret" for read in reads] + ["group?group=secret-readers", "cancel?topic=open", "delete-topic?topic=open"]:
@@ -108,6 +119,7 @@ def test_a_user_sees_and_does_only_what_the_acls_allow(scratch: Path, browser: B
             page.goto("cluster")
             expect(page.locator("#figures")).to_contain_text("in 1 topic")
             as_admin("acl", "add", "-u", "ann", "-t", "open", "--operation", "write")
+            assert offered(page) == {"Produce", "Produce for later", "New schedule", "Undo cancels", "Cancel all", "Cancel", "Replay", "Start a replay"}
             page.goto("produce?topic=open")
             confirm(page, value="private words")
             log = node.log_path.read_text()

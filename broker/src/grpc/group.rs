@@ -562,6 +562,24 @@ impl GroupService for Service {
             .map(Response::new)
     }
 
+    async fn pause_group(
+        &self,
+        request: Request<pb::PauseGroupRequest>,
+    ) -> Result<Response<pb::PauseGroupResponse>, Status> {
+        let group = self.find(&request.get_ref().group_id)?;
+        let was_paused = share_group::set_paused(&self.broker, &group, true).await?;
+        Ok(Response::new(pb::PauseGroupResponse { was_paused }))
+    }
+
+    async fn resume_group(
+        &self,
+        request: Request<pb::ResumeGroupRequest>,
+    ) -> Result<Response<pb::ResumeGroupResponse>, Status> {
+        let group = self.find(&request.get_ref().group_id)?;
+        let was_paused = share_group::set_paused(&self.broker, &group, false).await?;
+        Ok(Response::new(pb::ResumeGroupResponse { was_paused }))
+    }
+
     async fn delete_group(
         &self,
         request: Request<pb::DeleteGroupRequest>,

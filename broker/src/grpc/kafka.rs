@@ -16,6 +16,7 @@ use crate::api;
 /// The types of resources with settings, and the operations on a setting.
 pub(super) const TOPIC: i8 = 2;
 pub(super) const BROKER: i8 = 4;
+pub(super) const GROUP: i8 = 32;
 const SET: i8 = 0;
 const RESET: i8 = 1;
 

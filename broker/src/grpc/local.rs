@@ -3,13 +3,18 @@
 use std::sync::Arc;
 
 use bytes::Buf;
-use data_plane::{Broker, auth::Connection};
+use data_plane::{
+    Broker,
+    auth::{Caller, Connection},
+};
 use http_body_util::BodyExt;
 use tonic::{body::Body, codegen::http};
 use tower::ServiceExt;
 
 use super::{
-    routing::{Nodes, Router},
+    access,
+    names::API,
+    routing::{Call, Nodes, Router},
     server::Calls,
 };
 
@@ -30,11 +35,17 @@ impl LocalApi {
             &self.broker,
             connection,
         );
+        let broker = Arc::clone(&self.broker);
         let call = move |request: http::Request<Body>| {
-            let response = router.clone().oneshot(request);
+            let (response, broker) = (router.clone().oneshot(request), Arc::clone(&broker));
             async move {
+                let mut response = response.await?;
+                let extensions = response.extensions_mut();
+                if let Some(caller) = extensions.remove::<Caller>() {
+                    extensions.insert(permissions(broker, caller));
+                }
                 // The console does not ask for batches, so no data is in files.
-                Ok(response.await?.map(|body| {
+                Ok(response.map(|body| {
                     Body::new(body.map_frame(|frame| {
                         frame.map_data(|mut data| data.copy_to_bytes(data.remaining()))
                     }))
@@ -43,4 +54,12 @@ impl LocalApi {
         };
         console::Channel::new(tower::service_fn(call))
     }
+}
+
+/// Lets the console ask which calls a user may make.
+fn permissions(broker: Arc<Broker>, caller: Caller) -> console::Permissions {
+    console::Permissions::new(move |method, request| {
+        Call::unsent(&format!("{API}{method}"), request.into())
+            .is_some_and(|call| access::would_allow(&broker, &caller, &call))
+    })
 }

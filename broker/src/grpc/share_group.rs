@@ -1,5 +1,6 @@
 //! The parts of share groups in `GroupService`.
 
+use coordinators::group::Listed;
 use data_plane::{Broker, api::error_code::Kafka, auth::Caller};
 use delivery::{RecordState, Redrive, RedriveOutcome, RedriveRecord};
 use proto::admin::v1 as pb;
@@ -11,13 +12,15 @@ use tonic::{Code, Status};
 use super::{
     conversions,
     errors::{invalid, status, topic_not_found},
-    kafka::error_status,
+    kafka::{self, error_status},
     lookup,
 };
 use crate::groups::lag::RecordsLeft;
 
 /// Kafka's name of the type of these groups.
 pub(super) const KIND: &str = "share";
+/// The setting that pauses a group.
+const PAUSED: &str = "chronos.share.paused";
 /// The most unfinished records in a response.
 const RECORDS_MAX: usize = 1_000;
 
@@ -250,6 +253,23 @@ pub(super) async fn retry(
     }
     let why = "the record does not wait for a try; chronosctl group records lists those that do";
     Err(status(Code::FailedPrecondition, "NOT_WAITING", why))
+}
+
+/// Pauses or resumes a group. Returns whether it was paused before.
+pub(super) async fn set_paused(
+    broker: &Broker,
+    group: &Listed,
+    pauses: bool,
+) -> Result<bool, Status> {
+    if group.kind != KIND {
+        let why = "only a share group can be paused; stop the consumers of this group instead";
+        return Err(status(Code::FailedPrecondition, "NOT_SHARE_GROUP", why));
+    }
+    let id: &str = &group.group;
+    let was_paused = is_paused(broker.metadata.image().group_configs.get(id));
+    let change = vec![(PAUSED, pauses.then_some("true"))];
+    kafka::alter_settings(broker, (kafka::GROUP, id), change, false).await?;
+    Ok(was_paused)
 }
 
 fn id_of(broker: &Broker, topic: &str) -> Result<TopicId, Status> {

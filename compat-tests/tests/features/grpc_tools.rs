@@ -652,6 +652,9 @@ async fn groups(caller: &Caller<'_>) {
             "GROUP_ID_NOT_FOUND",
         );
     }
+    for method in ["GroupService/PauseGroup", "GroupService/ResumeGroup"] {
+        caller.refused(method, id.clone(), "NOT_SHARE_GROUP");
+    }
     caller.ask("GroupService/DeleteGroup", id.clone());
     caller.refused("GroupService/GetGroup", id, "GROUP_ID_NOT_FOUND");
 }

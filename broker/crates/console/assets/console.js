@@ -29,7 +29,7 @@ function isInUse(part) {
 /** Replaces the live parts that have changed. */
 async function refresh() {
   const late = setTimeout(() => document.getElementById("offline")?.removeAttribute("hidden"), LATE_MS);
-  const response = await fetch(location.href).catch(() => null);
+  const response = await fetch(location.href, { headers: { "chronos-refresh": "1" } }).catch(() => null);
   const text = await response?.text().catch(() => null);
   clearTimeout(late);
   document.getElementById("offline")?.toggleAttribute("hidden", Boolean(response?.ok && text));
@@ -37,6 +37,8 @@ async function refresh() {
   if (response?.status === 401 || response?.status === 404) location.reload();
   if (!response?.ok || !text) return;
   const fresh = new DOMParser().parseFromString(text, "text/html");
+  // These parts are costly, so the node makes them only for the first request.
+  for (const kept of document.querySelectorAll("[data-once]")) fresh.getElementById(kept.id)?.replaceWith(kept.cloneNode(true));
   for (const part of document.querySelectorAll("[data-live]")) {
     const next = fresh.getElementById(part.id);
     if (isInUse(part) || next?.isEqualNode(part)) continue;
@@ -71,16 +73,17 @@ async function continueSearch() {
   const stopped = new AbortController();
   addEventListener("change", (event) => event.target instanceof Element && event.target.closest("#records") && stopped.abort());
   for (let link; (link = document.querySelector("[data-continue]")) instanceof HTMLAnchorElement; ) {
+    const card = link.closest("section");
     const stop = document.querySelector("[data-stop]");
     stop?.addEventListener("click", () => stopped.abort());
     stop?.removeAttribute("hidden");
     link.hidden = true;
     const text = await fetch(link.href, { signal: stopped.signal }).then((response) => response.text()).catch(() => "");
-    const next = new DOMParser().parseFromString(text, "text/html").getElementById("records");
+    const next = new DOMParser().parseFromString(text, "text/html").getElementById(card?.id ?? "");
     stop?.remove();
     link.hidden = false;
     if (!next) return;
-    document.getElementById("records")?.replaceWith(next);
+    card?.replaceWith(next);
   }
 }
 

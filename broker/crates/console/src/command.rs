@@ -15,8 +15,8 @@ pub(crate) struct Command {
     options: Vec<String>,
     /// Whether an argument looks like an option.
     has_dash: bool,
-    /// Whether a word has the byte 0. Bash would cut it there, and the command would act on something else.
-    has_zero: bool,
+    /// Why no command does the same as the action.
+    obstacle: Option<&'static str>,
 }
 
 impl Command {
@@ -27,15 +27,25 @@ impl Command {
             arguments: Vec::new(),
             options: Vec::new(),
             has_dash: false,
-            has_zero: false,
+            obstacle: None,
         }
+    }
+
+    /// Makes the command a comment with a reason, if a condition holds.
+    pub(crate) fn impossible_if(mut self, condition: bool, why: &'static str) -> Self {
+        self.obstacle = self.obstacle.or(condition.then_some(why));
+        self
+    }
+
+    /// Bash would cut a word at the byte 0, and the command would act on something else.
+    fn check(self, word: &[u8]) -> Self {
+        self.impossible_if(word.contains(&0), "an argument cannot have the byte 0")
     }
 
     pub(crate) fn argument(mut self, value: impl AsRef<[u8]>) -> Self {
         self.has_dash |= value.as_ref().starts_with(b"-");
-        self.has_zero |= value.as_ref().contains(&0);
         self.arguments.push(quote(value.as_ref()));
-        self
+        self.check(value.as_ref())
     }
 
     pub(crate) fn flag(mut self, name: &str) -> Self {
@@ -44,7 +54,6 @@ impl Command {
     }
 
     pub(crate) fn option(mut self, name: &str, value: impl AsRef<[u8]>) -> Self {
-        self.has_zero |= value.as_ref().contains(&0);
         let separator = if value.as_ref().starts_with(b"-") {
             '='
         } else {
@@ -52,7 +61,7 @@ impl Command {
         };
         self.options
             .push(format!("--{name}{separator}{}", quote(value.as_ref())));
-        self
+        self.check(value.as_ref())
     }
 
     /// Adds an option for each value: none, one or several.
@@ -63,10 +72,16 @@ impl Command {
     }
 
     pub(crate) fn headers<'a>(self, headers: impl IntoIterator<Item = &'a pb::Header>) -> Self {
-        let pairs = headers
-            .into_iter()
-            .map(|header| [header.key.as_bytes(), b"=", header.value()].concat());
-        self.options("header", pairs)
+        headers.into_iter().fold(self, |command, header| {
+            let is_pair =
+                header.value.is_some() && !header.key.is_empty() && !header.key.contains('=');
+            command
+                .option(
+                    "header",
+                    [header.key.as_bytes(), b"=", header.value()].concat(),
+                )
+                .impossible_if(!is_pair, "a header cannot be written as NAME=VALUE")
+        })
     }
 }
 
@@ -84,8 +99,10 @@ impl fmt::Display for Command {
         } else {
             [arguments, options].concat()
         };
+        if let Some(why) = self.obstacle {
+            return write!(f, "# no command: {why}");
+        }
         match words.join(" ") {
-            _ if self.has_zero => write!(f, "# no command: an argument cannot have the byte 0"),
             words if words.len() > BYTES_MAX => write!(f, "# no command: it would be too long"),
             words => write!(f, "chronosctl {} {words}", self.name),
         }

@@ -59,8 +59,9 @@ pub(crate) async fn preview(visit: &Visit, record: &mut impl Content) -> Result<
     let decoded = decode(visit, record).await;
     let (key, value, _) = record.parts();
     for all in key.iter_mut().chain(value) {
+        let readable = content::readable(all);
         // A slice would keep all bytes in memory.
-        *all = Bytes::copy_from_slice(all.get(..=PREVIEW_BYTES).unwrap_or(all));
+        *all = Bytes::copy_from_slice(readable.get(..=PREVIEW_BYTES).unwrap_or(&readable));
     }
     decoded.map(drop)
 }

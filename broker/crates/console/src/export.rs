@@ -6,7 +6,7 @@ use proto::time::millis;
 use serde_json::{Value, json};
 
 use crate::{
-    Error, Result, Visit, browse, decoding,
+    Error, Result, Visit, browse, csv, decoding,
     held_search::{self, HeldSearch},
     pages::{record, records},
     times::utc,
@@ -27,20 +27,6 @@ struct File {
     /// The names of a record's partition, number and time.
     columns: [&'static str; 3],
     text: String,
-}
-
-/// Returns a cell of CSV. A spreadsheet that splits at another separator must not find a formula either.
-fn cell(text: &str) -> String {
-    let (mut cell, mut can_begin) = ("\"".to_owned(), true);
-    for c in text.chars() {
-        if can_begin && "=+-@＝＋－＠".contains(c) {
-            cell.push('\'');
-        }
-        cell.extend([c].into_iter().chain((c == '"').then_some(c)));
-        can_begin =
-            ";\t\r\n".contains(c) || can_begin && (c.is_whitespace() || c.is_control() || c == '"');
-    }
-    cell + "\""
 }
 
 impl File {
@@ -89,8 +75,10 @@ impl File {
                     .chain(&CONTENT_COLUMNS)
                     .map(|name| match row.get(name) {
                         None | Some(Value::Null) => String::new(),
-                        Some(Value::String(text)) => cell(text),
-                        Some(other) => cell(&other.to_string()),
+                        // The partition, the number and the time are not a user's text.
+                        Some(own) if self.columns.contains(name) => own.to_string(),
+                        Some(Value::String(text)) => csv::text(text),
+                        Some(other) => csv::text(&other.to_string()),
                     });
             cells.collect::<Vec<_>>().join(",") + "\r\n"
         } else {
@@ -193,22 +181,4 @@ pub(crate) async fn respond(visit: &Visit) -> Result<Response> {
         },
         file?.text.into(),
     ))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn no_cell_becomes_a_formula() {
-        for (text, expected) in [
-            ("=1+1", "'=1+1"),
-            (" \t@a", " \t'@a"),
-            ("a;-1\n+2", "a;'-1\n'+2"),
-            ("a;\"=b", "a;\"\"'=b"),
-            ("a-b", "a-b"),
-        ] {
-            assert_eq!(cell(text), format!("\"{expected}\""));
-        }
-    }
 }

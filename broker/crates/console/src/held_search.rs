@@ -8,7 +8,11 @@ use proto::{
 };
 use tonic::Status;
 
-use crate::{Error, Result, Visit};
+use crate::{
+    Error, Result, Visit,
+    link::positions,
+    topic_search::{Matches, Searched, damaged},
+};
 
 /// The level of a cluster from which all its nodes can search.
 const SEARCH_LEVEL: i32 = 3;
@@ -80,16 +84,49 @@ pub(crate) async fn still_held(
 ) -> Result<Vec<pb::ScheduledMessage>> {
     let mut records = Vec::new();
     for position in visit.rows(parameter)? {
-        match get(visit, topic, position).await {
-            Err(status)
-                if matches!(
-                    status.code(),
-                    tonic::Code::NotFound | tonic::Code::FailedPrecondition
-                ) => {}
-            found => records.push(found?),
-        }
+        records.extend(if_held(visit, topic, position).await?);
     }
     Ok(records)
+}
+
+async fn if_held(
+    visit: &Visit,
+    topic: &str,
+    position: (i32, i64),
+) -> Result<Option<pb::ScheduledMessage>> {
+    use tonic::Code::{FailedPrecondition, NotFound};
+    match get(visit, topic, position).await {
+        Err(status) if matches!(status.code(), NotFound | FailedPrecondition) => Ok(None),
+        found => Ok(Some(found?)),
+    }
+}
+
+impl Searched for pb::ScheduledMessage {
+    async fn read(visit: &Visit, topic: &str, from: String, most: usize) -> Result<Matches<Self>> {
+        let filter = pb::ScheduleFilter {
+            topic: topic.to_owned(),
+            ..filter(visit)?
+        };
+        let mut search = HeldSearch::new(visit, &filter, from, false).await?;
+        Ok(Matches {
+            rows: search.read(most, true).await?,
+            next: search.next,
+            problem: search.problem,
+        })
+    }
+
+    fn name(&self) -> String {
+        positions([position(self)])
+    }
+
+    async fn get(visit: &Visit, topic: &str, name: &str) -> Result<Option<Self>> {
+        if_held(
+            visit,
+            topic,
+            crate::link::position(name).ok_or_else(damaged)?,
+        )
+        .await
+    }
 }
 
 /// Reads one page of the API after the other.
@@ -181,9 +218,7 @@ impl<'a> HeldSearch<'a> {
         page_size: i32,
     ) -> Result<Vec<pb::ScheduledMessage>> {
         let (partition, token) = from.split_once('/').unwrap_or(("0", from));
-        let partition: i32 = partition
-            .parse()
-            .map_err(|_| Error::invalid("the address is damaged; begin the search again"))?;
+        let partition: i32 = partition.parse().map_err(|_| damaged())?;
         let request = pb::SearchScheduledMessagesRequest {
             filter: Some(pb::ScheduleFilter {
                 partitions: vec![partition],
@@ -193,6 +228,7 @@ impl<'a> HeldSearch<'a> {
             field: self.visit.params.text("field").into(),
             page_size,
             page_token: token.into(),
+            ..Default::default()
         };
         let page = self
             .visit

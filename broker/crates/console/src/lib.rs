@@ -12,6 +12,7 @@ mod api;
 mod assets;
 mod browse;
 mod command;
+mod csv;
 mod decoding;
 mod error;
 mod export;
@@ -23,9 +24,12 @@ mod login;
 mod options;
 mod outcomes;
 mod pages;
+mod permissions;
+mod schedule_search;
 mod selections;
 mod sessions;
 mod times;
+mod topic_search;
 mod unsent;
 mod view;
 mod visit;
@@ -56,6 +60,7 @@ use self::{
 pub use self::{
     api::Channel,
     options::{Login, Options},
+    permissions::Permissions,
 };
 
 /// The most pages that are made at the same time. Others wait.
@@ -67,6 +72,8 @@ const FORM_BYTES_MAX: usize = 5 << 20;
 /// The longest query. Each link of a page can repeat it.
 const QUERY_BYTES_MAX: usize = 32 << 10;
 const LOGIN_BYTES_MAX: usize = 64 << 10;
+/// The header with which the script loads the live parts of a page again.
+const REFRESH_HEADER: &str = "chronos-refresh";
 
 /// The console of a node.
 #[derive(Debug)]
@@ -160,6 +167,8 @@ impl Console {
             times: Times::new(sessions::cookie(headers, times::ZONE_COOKIE), now_ms),
             user: session.map(|session| session.user),
             is_read_only: self.options.is_read_only,
+            permissions: Permissions::default(),
+            is_refresh: headers.contains_key(REFRESH_HEADER),
         }
     }
 
@@ -183,11 +192,12 @@ impl Console {
             _ => {}
         }
         // Each user may make this call. It checks the login before a large form is read.
-        visit
+        let login = visit
             .api
             .cluster()
             .get_cluster(pb::GetClusterRequest {})
             .await?;
+        visit.permissions = login.extensions().get().cloned().unwrap_or_default();
         let _form = if is_post {
             let form = self.forms.acquire().await;
             visit.params.merge(read_form(body, FORM_BYTES_MAX).await?);
@@ -196,7 +206,7 @@ impl Console {
             None
         };
         let _turn = self.turns.acquire().await;
-        let page = if let Some(action) = actions::find(visit.link.path()) {
+        let page = if let Some(action) = actions::find(&visit.link) {
             match action.respond(&self.outcomes, &mut visit, is_post).await? {
                 actions::Step::Show(page) => *page,
                 actions::Step::Done(response) => return Ok(response),

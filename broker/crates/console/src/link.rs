@@ -105,10 +105,6 @@ impl Params {
 
     /// Returns pairs of a partition and an offset, which are written as `0:17,1:4`.
     pub(crate) fn positions(&self, name: &str) -> Result<Vec<(i32, i64)>> {
-        let position = |text: &str| {
-            let (partition, offset) = text.split_once(':')?;
-            Some((partition.parse().ok()?, offset.parse().ok()?))
-        };
         let positions: Option<_> = self
             .word(name)
             .split_terminator(',')
@@ -120,6 +116,12 @@ impl Params {
             ))
         })
     }
+}
+
+/// Reads `PARTITION:OFFSET`.
+pub(crate) fn position(text: &str) -> Option<(i32, i64)> {
+    let (partition, offset) = text.split_once(':')?;
+    Some((partition.parse().ok()?, offset.parse().ok()?))
 }
 
 /// Writes positions as [`Params::positions`] reads them.

@@ -5,7 +5,9 @@ use std::sync::Arc;
 use content::{Matcher, Registry};
 use proto::admin::v1 as pb;
 
-use crate::{Api, Error, Link, Params, Result, Times, outcomes::DONE, selections::Selections};
+use crate::{
+    Api, Error, Link, Params, Permissions, Result, Times, outcomes::DONE, selections::Selections,
+};
 
 /// The number of rows of a table. Further rows are on the next page.
 pub(crate) const ROWS: usize = 50;
@@ -25,6 +27,9 @@ pub(crate) struct Visit {
     /// The user who logged in by the form.
     pub(crate) user: Option<String>,
     pub(crate) is_read_only: bool,
+    pub(crate) permissions: Permissions,
+    /// Whether the script asks only for the live parts.
+    pub(crate) is_refresh: bool,
     pub(crate) schemas: Arc<Registry>,
     pub(crate) selections: Arc<Selections>,
 }
@@ -40,6 +45,11 @@ impl Visit {
     /// Returns the address of another page with the same parameters, from its first row on.
     pub(crate) fn same_at(&self, path: &str) -> Link {
         Link::new(path, self.here().without(&["page"]).params)
+    }
+
+    /// Returns whether the user is offered the action of a link.
+    pub(crate) fn offers(&self, action: &Link) -> bool {
+        !self.is_read_only && self.permissions.allow(action)
     }
 
     pub(crate) async fn topic(&self, name: &str) -> Result<pb::Topic> {

@@ -145,8 +145,14 @@ pub(super) fn check(
     })
 }
 
+/// Returns whether a client could make a call. The call is neither made nor audited.
+pub(super) fn would_allow(broker: &Broker, caller: &Caller, call: &Call) -> bool {
+    let image = broker.metadata.image();
+    Needs::of(call, &image, caller).is_ok_and(|needs| needs.are_granted(caller, &image))
+}
+
 impl LoggedIn {
-    /// Authorizes a call, and lets `respond` answer it.
+    /// Authorizes a call, and lets `respond` answer it. The response has the [`Caller`] as an extension, which stays in the process.
     pub(super) async fn authorize<F>(
         self,
         call: Call,
@@ -169,7 +175,8 @@ impl LoggedIn {
                 .unwrap_or_default();
             self.caller.audit(&format!("requested {request}{tool}"));
         }
-        let response = respond(call).await;
+        let mut response = respond(call).await;
+        response.extensions_mut().insert(self.caller.clone());
         if !needs.is_stream {
             return response;
         }

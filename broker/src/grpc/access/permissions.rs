@@ -139,6 +139,17 @@ impl Needs {
         Ok(needs)
     }
 
+    /// Returns whether a client has all permissions, without a line in the audit log. An empty name stands for any resource of its kind.
+    pub(super) fn are_granted(&self, caller: &Caller, image: &Image) -> bool {
+        self.all.iter().all(|need| {
+            let (operation, kind, name) = (need.operation, need.kind, need.name.as_str());
+            let acls = &image.access.acls;
+            caller.may(operation, Resource { kind, name })
+                || need.or_cluster && caller.may(operation, Resource::CLUSTER)
+                || name.is_empty() && acls.allows_any(caller.session(), operation, kind, false)
+        })
+    }
+
     /// Checks all permissions.
     pub(super) fn check(&self, caller: &Caller) -> Result<(), Status> {
         self.all.iter().try_for_each(
@@ -357,6 +368,12 @@ fn of_groups(call: &Call, method: &str) -> Row {
         }),
         "GetDeadLetterTopic" => reads(call, |r: &pb::GetDeadLetterTopicRequest| {
             Ok(topic(Describe, &r.topic))
+        }),
+        "PauseGroup" => changes(call, |r: &pb::PauseGroupRequest| {
+            Ok(group(AlterConfigs, &r.group_id))
+        }),
+        "ResumeGroup" => changes(call, |r: &pb::ResumeGroupRequest| {
+            Ok(group(AlterConfigs, &r.group_id))
         }),
         "DeleteGroup" => changes(call, |r: &pb::DeleteGroupRequest| {
             Ok(group(Delete, &r.group_id))

@@ -64,6 +64,15 @@ impl Call {
         })
     }
 
+    /// Returns a call that no client has sent, to look up its permissions; `None` if the path is not valid.
+    pub(in crate::grpc) fn unsent(path: &str, message: Bytes) -> Option<Self> {
+        Some(Self {
+            head: http::Request::post(path).body(()).ok()?.into_parts().0,
+            message,
+            _reserved: None,
+        })
+    }
+
     /// Returns the path of the method.
     pub(in crate::grpc) fn path(&self) -> &str {
         self.head.uri.path()

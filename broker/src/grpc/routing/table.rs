@@ -73,6 +73,8 @@ fn route(method: &str) -> Option<Route> {
             r.topic,
             r.partition
         )),
+        "PauseGroup" => by!(relay_to_coordinator, |r: pb::PauseGroupRequest| r.group_id),
+        "ResumeGroup" => by!(relay_to_coordinator, |r: pb::ResumeGroupRequest| r.group_id),
         "ResetGroupOffsets" => by!(reset_group_offsets),
         "DeleteGroup" => by!(relay_to_coordinator, |r: pb::DeleteGroupRequest| r.group_id),
 

@@ -80,6 +80,7 @@ const ROWS: &[(&[&str], &str)] = &[
         &["read --group secret", "read --topic secret"],
         "ResetGroupOffsets RedriveRecords RetryRecord Subscribe Ack Nack Reject Extend",
     ),
+    (&["alter-configs --group secret"], "PauseGroup ResumeGroup"),
     (&["delete --group secret"], "DeleteGroup"),
     (&["delete --topic secret"], "TruncatePartition DeleteTopic"),
 ];

@@ -1,4 +1,4 @@
-//! Resets and deletes groups, and retries their records.
+//! Resets, pauses and deletes groups, and retries their records.
 
 use maud::{Markup, html};
 use proto::{
@@ -13,6 +13,7 @@ use crate::{
     link::positions,
     times::utc,
     view::{
+        comparison::Comparison,
         form,
         numbers::{count, counted},
         parts::{group_link, table, topic_link},
@@ -180,6 +181,54 @@ pub(super) async fn delete(visit: &Visit) -> Result<Plan> {
         Ok(Done::new("The group is deleted.").on(Link::to("groups")))
     });
     Ok(plan.destructive(true))
+}
+
+pub(super) async fn set_paused(visit: &Visit, pauses: bool) -> Result<Plan> {
+    let (group_id, mut client) = (visit.params.text("group").into_owned(), visit.api.groups());
+    let request = pb::GetGroupRequest {
+        group_id: group_id.clone(),
+    };
+    let group = client
+        .get_group(request)
+        .await?
+        .into_inner()
+        .group
+        .unwrap_or_default();
+    let mut comparison = Comparison::default();
+    let state = |is_paused| html! { @if is_paused { "paused" } @else { "gets records" } };
+    comparison.row("State", state(group.paused), state(pauses));
+    let summary = html! {
+        p {
+            "The group " (group_link(&group_id)) " has " (counted(group.members.len(), "member")) ", and has not finished up to " strong { (counted(group.lag, "record")) } ". "
+            @if pauses { "Its members can finish those that they have. The others wait until the group is resumed." }
+        }
+        (comparison.table())
+    };
+    let (name, button) = if pauses {
+        ("group pause", "Pause the group")
+    } else {
+        ("group resume", "Resume the group")
+    };
+    let command = Command::new(name).argument(&group_id);
+    Ok(Plan::new(summary, command, button, async move {
+        let was_paused = if pauses {
+            let response = client
+                .pause_group(pb::PauseGroupRequest { group_id })
+                .await?;
+            response.get_ref().was_paused
+        } else {
+            let response = client
+                .resume_group(pb::ResumeGroupRequest { group_id })
+                .await?;
+            response.get_ref().was_paused
+        };
+        Ok(Done::new(match (was_paused, pauses) {
+            (false, true) => "The group is paused.",
+            (true, false) => "The group is resumed.",
+            (true, true) => "The group was paused already.",
+            (false, false) => "The group was not paused.",
+        }))
+    }))
 }
 
 pub(super) async fn retry(visit: &Visit) -> Result<Plan> {

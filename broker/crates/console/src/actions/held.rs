@@ -4,12 +4,14 @@ use std::{sync::Arc, time::Duration};
 
 use futures::{StreamExt, stream};
 use maud::{Markup, html};
+use output::time::spoken;
 use proto::{admin::v1 as pb, time::timestamp};
 use tokio::time::sleep;
 use tonic::{Code, Status};
 use tonic_types::StatusExt;
 
 use super::{
+    new_time::NewTime,
     plan::{Done, Plan},
     reviewed::{Reviewed, SELECTION},
 };
@@ -17,7 +19,6 @@ use crate::{
     Api, Error, Link, Result, Visit, held_search,
     pages::held_record,
     selections::{Selected, Selection, len},
-    times::utc,
     view::{
         form,
         numbers::{count, counted},
@@ -56,10 +57,10 @@ pub(super) async fn cancel(visit: &Visit) -> Result<Plan> {
     let summary = html! {
         p { "This cancels " (reviewed.described(visit)) "." }
         @if has_schedule { p.notice.warning { "A record is an occurrence of a schedule, so that whole schedule ends." } }
-        (reviewed.details(visit))
+        (reviewed.details(visit, None))
     };
     let (command, button) = (
-        reviewed.command(visit, "schedule cancel", None),
+        reviewed.command(visit, "schedule cancel", NewTime::Now),
         format!("Cancel {}", reviewed.counted()),
     );
     let run = cancel_each(
@@ -139,52 +140,84 @@ fn failed_cancel(status: Status, cancelled: usize, topic: &str, request_id: &str
 }
 
 pub(super) fn move_form(visit: &Visit) -> Markup {
-    form::time(visit, "at", "New delivery time")
+    html! { div.row {
+        (form::time(visit, "at", "New delivery time"))
+        (form::text(visit, "by", "Or postpone each by", "1h30m, or -15m for earlier"))
+    } }
 }
 
 pub(super) async fn move_to(visit: &Visit) -> Result<Plan> {
-    let at = visit.times.read(&visit.params, "at")?;
-    let at = at.ok_or_else(|| Error::invalid("enter the new delivery time"))?;
-    Ok(reschedule(visit, Some(at)).await?.pin("at", at.to_string()))
+    let new = NewTime::read(&visit.params, &visit.times)?;
+    let plan = reschedule(visit, new).await?;
+    Ok(match new {
+        NewTime::At(at) => plan.pin("at", at.to_string()),
+        _ => plan,
+    })
 }
 
 pub(super) async fn deliver(visit: &Visit) -> Result<Plan> {
-    reschedule(visit, None).await
+    reschedule(visit, NewTime::Now).await
 }
 
-/// Plans to move records to a time, or to deliver them now.
-async fn reschedule(visit: &Visit, at: Option<i64>) -> Result<Plan> {
-    let (name, verb) = if at.is_some() {
-        ("schedule reschedule", "Move")
-    } else {
+/// Plans to move records, or to deliver them now.
+async fn reschedule(visit: &Visit, new: NewTime) -> Result<Plan> {
+    let (name, verb) = if new == NewTime::Now {
         ("schedule fire", "Deliver")
+    } else {
+        ("schedule reschedule", "Move")
     };
-    let (reviewed, is_now) = (
-        Reviewed::of(visit, MOVES_MAX).await?,
-        is_at_once(at, visit.times.now),
+    let (reviewed, now) = (Reviewed::of(visit, MOVES_MAX).await?, visit.times.now);
+    let is_set_aside = |record: &pb::ScheduledMessage| !record.set_aside_reason.is_empty();
+    if matches!(new, NewTime::By(_))
+        && (reviewed.shown.iter())
+            .any(|record| is_set_aside(record) || held_record::is_paused(record))
+    {
+        return Err(Error::invalid(
+            "a record that is paused or set aside has no time to count from; enter a new delivery time",
+        ));
+    }
+    let (at_once, all) = (
+        due_at_once(&reviewed.selection, new, now),
+        len(&reviewed.selection),
     );
     let summary = html! {
-        @if let Some(at) = at { p { "This moves " (reviewed.described(visit)) ", to " strong { (visit.times.show_relative(at)) } "." } }
-        @else { p { "This delivers " (reviewed.described(visit)) "." } }
-        @if is_now { p { "The records are due at once, and that cannot be undone." } }
+        @match new {
+            NewTime::Now => p { "This delivers " (reviewed.described(visit)) "." },
+            NewTime::At(at) => p {
+                "This moves " (reviewed.described(visit)) ", to " strong { (visit.times.show_relative(at)) } "."
+                @if all > 1 { " All get this one time; to keep their distances, postpone them by a span." }
+            },
+            NewTime::By(ms) => p {
+                "This moves " (reviewed.described(visit)) ", each " strong { (spoken(ms.abs())) @if ms > 0 { " later" } @else { " earlier" } } "."
+            },
+        }
+        @if at_once == all { p { "The records are due at once, and that cannot be undone." } }
+        @else if at_once > 0 { p.notice.warning { "Due at once, which cannot be undone: " (counted(at_once, "record")) "." } }
         @if reviewed.shown.iter().any(held_record::repeats) { p.notice.warning { "An occurrence of a schedule is delivered only once, and later occurrences wait for it." } }
-        @if reviewed.shown.iter().any(|record| !record.set_aside_reason.is_empty()) { p.notice.warning { "A record that is set aside is delivered as an ordinary one; its commands do not act." } }
-        (reviewed.details(visit))
+        @if reviewed.shown.iter().any(is_set_aside) { p.notice.warning { "A record that is set aside is delivered as an ordinary one; its commands do not act." } }
+        (reviewed.details(visit, Some(new)))
     };
     let (command, button) = (
-        reviewed.command(visit, name, at.map(utc).as_deref()),
+        reviewed.command(visit, name, new),
         format!("{verb} {}", reviewed.counted()),
     );
     let run = reschedule_each(
         visit.api.clone(),
         reviewed.filter.topic,
         Arc::unwrap_or_clone(reviewed.selection),
-        at,
-        visit.times.now,
+        new,
+        now,
     );
     Ok(Plan::new(summary, command, &button, run)
-        .destructive(is_now)
+        .destructive(at_once > 0)
         .pin(SELECTION, reviewed.name))
+}
+
+/// Returns the number of records whose new time has come.
+fn due_at_once(selection: &Selection, new: NewTime, now: i64) -> usize {
+    let all = selection.values().flatten();
+    all.filter(|record| is_at_once(new.of(record.due), now))
+        .count()
 }
 
 fn is_at_once(at: Option<i64>, now: i64) -> bool {
@@ -251,7 +284,7 @@ async fn reschedule_each(
     api: Api,
     topic: String,
     selection: Selection,
-    at: Option<i64>,
+    new: NewTime,
     now: i64,
 ) -> Result<Done> {
     let all = counted(len(&selection), "record");
@@ -260,12 +293,12 @@ async fn reschedule_each(
             api.clone(),
             held_search::name(&topic, (partition, id)),
             due,
-            at,
+            new.of(due),
             now,
         )
     };
     // A record that is due at once is delivered by its call, so the calls of one partition must not overtake each other.
-    let in_partition = if is_at_once(at, now) {
+    let in_partition = if due_at_once(&selection, new, now) > 0 {
         1
     } else {
         CALLS_AT_ONCE
@@ -289,7 +322,11 @@ async fn reschedule_each(
             break;
         }
     }
-    let verb = if at.is_some() { "Moved" } else { "Delivering" };
+    let verb = if new == NewTime::Now {
+        "Delivering"
+    } else {
+        "Moved"
+    };
     match failure.map(Error::from) {
         None => Ok(Done::new(format!("{verb} {all}."))),
         Some(error) if changed == 0 => Err(error),

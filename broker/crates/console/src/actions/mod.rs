@@ -8,7 +8,7 @@
 mod groups;
 mod held;
 mod jobs;
-mod placement;
+mod new_time;
 mod plan;
 mod produce;
 mod redrive;
@@ -41,17 +41,19 @@ pub(crate) struct Action {
     plan: Planner,
 }
 
-/// Returns the action at a path.
-pub(crate) fn find(path: &str) -> Option<Action> {
+/// Returns the action at an address. [`crate::Permissions`] has the calls of each.
+pub(crate) fn find(address: &Link) -> Option<Action> {
     macro_rules! actions {
-        ($($path:literal => $section:ident, $title:literal, $form:expr, $plan:path $(, $change:expr)?;)*) => {
-            match path {
-                $($path => Some(Action { section: Section::$section, title: $title, form: $form, plan: |visit| $plan(visit $(, $change)?).boxed() }),)*
+        ($($path:literal $(if $guard:expr)? => $section:ident, $title:literal, $form:expr, $plan:path $(, $change:expr)?;)*) => {
+            match address.path() {
+                $($path $(if $guard)? => Some(Action { section: Section::$section, title: $title, form: $form, plan: |visit| $plan(visit $(, $change)?).boxed() }),)*
                 _ => None,
             }
         };
     }
     actions! {
+        "produce" if produce::is_edit(&address.params) => Schedules, "Edit a schedule", Some(produce::form), produce::plan;
+        "produce" if address.params.has("repeat") => Schedules, "Create a schedule", Some(produce::form), produce::plan;
         "produce" => Topics, "Produce a record", Some(produce::form), produce::plan;
         "cancel" => Held, "Cancel held records", None, held::cancel;
         "move" => Held, "Move held records", Some(held::move_form), held::move_to;
@@ -66,6 +68,8 @@ pub(crate) fn find(path: &str) -> Option<Action> {
         "move-partition" => Cluster, "Move a partition", Some(topics::move_form), topics::move_partition;
         "reset-offsets" => Groups, "Reset offsets", Some(groups::reset_form), groups::reset;
         "delete-group" => Groups, "Delete a group", None, groups::delete;
+        "pause-group" => Groups, "Pause a group", None, groups::set_paused, true;
+        "resume-group" => Groups, "Resume a group", None, groups::set_paused, false;
         "redrive" => Groups, "Redrive dead letters", None, redrive::plan;
         "replay" => Jobs, "Start a replay", Some(jobs::replay_form), jobs::replay;
         "replay-job" => Jobs, "Change a replay job", None, jobs::change_replay;

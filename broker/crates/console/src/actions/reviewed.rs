@@ -5,6 +5,7 @@ use std::sync::Arc;
 use maud::{Markup, html};
 use proto::{admin::v1 as pb, time::millis};
 
+use super::new_time::NewTime;
 use crate::{
     Error, Result, Visit,
     command::Command,
@@ -154,17 +155,35 @@ impl Reviewed {
         }
     }
 
-    /// Lists the records, and says which ones stay.
-    pub(super) fn details(&self, visit: &Visit) -> Markup {
+    /// Lists the records with their new times, and says which ones stay. Cancelled records have no new time.
+    pub(super) fn details(&self, visit: &Visit, new: Option<NewTime>) -> Markup {
+        let has_keys = self
+            .shown
+            .iter()
+            .any(|it| held_record::schedule_key(it).is_some());
+        let mut columns = vec![
+            "Schedule id",
+            "Schedule key",
+            "Due",
+            "Afterwards",
+            "Key",
+            "Value",
+        ];
+        columns.retain(|column| {
+            (has_keys || *column != "Schedule key") && (new.is_some() || *column != "Afterwards")
+        });
         let rows = html! { @for record in &self.shown { tr {
             td.nowrap { (record.partition) ":" (record.schedule_id) }
-            td.nowrap { @if record.set_aside_reason.is_empty() { (visit.times.show(millis(record.deliver_time.as_ref()))) } @else { (name(&record.set_aside_reason)) } }
+            @if has_keys { td.cut.key { @if let Some(key) = held_record::schedule_key(record) { (preview(Some(key))) } } }
+            @let due = millis(record.deliver_time.as_ref());
+            td.nowrap { @if record.set_aside_reason.is_empty() { (visit.times.show(due)) } @else { (name(&record.set_aside_reason)) } }
+            @if let Some(new) = new { td.nowrap { strong { @if let Some(at) = new.of(due) { (visit.times.show(at)) } @else { "now" } } } }
             td.cut.key { (preview(record.key.as_deref())) }
             td.cut { (preview(record.value.as_deref())) }
         } } };
         let more = len(&self.selection) - self.shown.len();
         html! {
-            (table("Records of the action", &["Schedule id", "Due", "Key", "Value"], &rows))
+            (table("Records of the action", &columns, &rows))
             p.muted { @if more > 0 { "And " (counted(more, "more record")) ". " } "Records that arrive after this review stay as they are." }
             @if self.settled > 0 { p.notice.warning { "Chosen, but delivered or cancelled by now: " (counted(self.settled, "record")) "." } }
             @if self.schedules > 0 { p { "It keeps " (counted(self.schedules, "schedule")) ". Change those on their own pages." } }
@@ -172,22 +191,24 @@ impl Reviewed {
         }
     }
 
-    /// Returns a line that runs a command for each record, with `last` as its last argument. For many records, it evaluates the filter again.
-    pub(super) fn command(&self, visit: &Visit, name: &'static str, last: Option<&str>) -> String {
+    /// Returns a line that runs a command for each record, with the new time as its last argument unless that is now. For many records, it evaluates the filter again.
+    pub(super) fn command(&self, visit: &Visit, name: &'static str, new: NewTime) -> String {
         let (filter, each) = (
             &self.filter,
             Command::new(name).option("topic", &self.filter.topic),
         );
         if len(&self.selection) <= ROWS {
             let records = self.selection.iter().flat_map(|(partition, records)| {
-                records.iter().map(move |record| (partition, record.id))
+                records.iter().map(move |record| (partition, record))
             });
-            let commands = records.map(|(partition, id)| {
+            let commands = records.map(|(partition, record)| {
                 let command = each
                     .clone()
-                    .argument(id.to_string())
+                    .argument(record.id.to_string())
                     .option("partition", partition.to_string());
-                last.into_iter()
+                new.of(record.due)
+                    .map(utc)
+                    .into_iter()
                     .fold(command, Command::argument)
                     .to_string()
             });
@@ -211,9 +232,13 @@ impl Reviewed {
             }
             .into();
         }
+        let (field, variable, last) = match new {
+            NewTime::Now => (String::new(), "", String::new()),
+            NewTime::At(at) => (String::new(), "", utc(at)),
+            NewTime::By(ms) => (format!(r" \(.due_ms + {ms})"), " at", r#""$at""#.into()),
+        };
         format!(
-            r#"{list} --limit 1000000 --output json | jq -r 'select(.recurring or .set_aside | not) | "\(.partition) \(.schedule_id)"' | while read -r p id; do {each} --partition "$p" "$id" {}; done"#,
-            last.unwrap_or_default()
+            r#"{list} --limit 1000000 --output json | jq -r 'select(.recurring or .set_aside | not) | "\(.partition) \(.schedule_id){field}"' | while read -r p id{variable}; do {each} --partition "$p" "$id" {last}; done"#
         )
     }
 }

@@ -1,16 +1,21 @@
 //! Pauses, resumes, triggers and cancels a schedule.
 
 use maud::html;
-use proto::admin::v1 as pb;
+use proto::{admin::v1 as pb, time::millis};
 
 use super::plan::{Done, Plan};
 use crate::{
     Error, Link, Result, Visit,
     command::Command,
+    decoding,
     held_search::position,
     link::positions,
     pages::{held_record, schedules},
-    view::{parts::topic_link, payload::preview},
+    view::{
+        comparison::Comparison,
+        parts::topic_link,
+        payload::{name, preview},
+    },
 };
 
 /// A change of a schedule.
@@ -52,7 +57,11 @@ impl Change {
 
 /// Plans a change.
 pub(super) async fn change(visit: &Visit, change: Change) -> Result<Plan> {
-    let found = schedules::find(visit).await?;
+    let mut found = schedules::find(visit).await?;
+    for held in found.iter_mut().filter_map(|one| one.message.as_mut()) {
+        // The review shows the bytes instead.
+        let _ = decoding::preview(visit, held).await;
+    }
     let one_time = reviewed_ids(visit, &found)?;
     let partitions: Vec<_> = found
         .iter()
@@ -62,12 +71,12 @@ pub(super) async fn change(visit: &Visit, change: Change) -> Result<Plan> {
         visit.params.required("topic")?,
         visit.params.optional("schedule-key").unwrap_or_default(),
     );
-    let (name, verb, effect) = change.texts();
-    let command = Command::new(name)
+    let (words, verb, effect) = change.texts();
+    let command = Command::new(words)
         .option("topic", &topic)
         .option("schedule-key", &schedule_key);
     let command = command.options("partition", partitions.iter().map(i32::to_string));
-    let summary = html! { p { (verb) " the schedule " (preview(Some(&schedule_key))) " of " (topic_link(&topic)) "?" } p { (effect) } };
+    let summary = html! { p { (verb) " the schedule " (preview(Some(&schedule_key))) " of " (topic_link(&topic)) "?" } p { (effect) } @for one in &found { (comparison(visit, one, change).table()) } };
     // The audit log hides keys. The ids tell which schedule it was.
     let ids = positions(
         found
@@ -117,6 +126,9 @@ pub(super) async fn change(visit: &Visit, change: Change) -> Result<Plan> {
                     Done::new("The schedule is cancelled.").on(list.clone()),
                 ),
             };
+            let is_same = before
+                .iter()
+                .all(|one| one.paused == (change == Change::Pause));
             Ok(match before.first().and_then(|one| one.message.as_ref()) {
                 None => Done::new("The schedule had ended before.").on(list),
                 Some(held) if change == Change::Cancel => done.with_undo(held_record::address(
@@ -125,6 +137,12 @@ pub(super) async fn change(visit: &Visit, change: Change) -> Result<Plan> {
                     held.partition,
                     held.schedule_id,
                 )),
+                Some(_) if is_same && change == Change::Pause => {
+                    Done::new("The schedule was paused already.")
+                }
+                Some(_) if is_same && change == Change::Resume => {
+                    Done::new("The schedule was not paused.")
+                }
                 Some(_) => done,
             })
         },
@@ -132,6 +150,42 @@ pub(super) async fn change(visit: &Visit, change: Change) -> Result<Plan> {
     Ok(plan
         .destructive(change == Change::Cancel)
         .pin("one-time", one_time))
+}
+
+/// Returns a schedule before and after a change.
+fn comparison(visit: &Visit, schedule: &pb::Schedule, change: Change) -> Comparison {
+    let mut comparison = Comparison::default();
+    let next = schedule.next_times.first();
+    let next =
+        html! { @if next.is_some() { (visit.times.show_relative(millis(next))) } @else { "none" } };
+    let before = if schedule.paused {
+        html! { "paused" }
+    } else {
+        next.clone()
+    };
+    let after = match change {
+        Change::Pause => html! { "paused" },
+        Change::Resume => next,
+        Change::Trigger => html! { "now, and then " (before) },
+        Change::Cancel => html! { "none" },
+    };
+    comparison.row("Next delivery", before, after);
+    let rule = schedule.recurrence.as_ref().map(|times| {
+        (
+            "Repeats",
+            html! { (preview(Some(times.rule.as_bytes()))) " " span.muted { (name(&times.zone)) } },
+        )
+    });
+    let value = (schedule.message.as_ref()).map(|held| ("Value", preview(held.value.as_deref())));
+    for (title, before) in rule.into_iter().chain(value) {
+        let after = if change == Change::Cancel {
+            html! { "–" }
+        } else {
+            before.clone()
+        };
+        comparison.row(title, before, after);
+    }
+    comparison
 }
 
 /// Returns the ids of the one-time records, and fails if the review had others.

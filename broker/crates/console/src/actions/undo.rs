@@ -3,7 +3,7 @@
 use maud::{Markup, html};
 use proto::{
     admin::v1::{self as pb, copy_scheduled_messages_request::Source},
-    time::timestamp,
+    time::{millis, timestamp},
 };
 
 use super::plan::{Done, Plan};
@@ -12,11 +12,16 @@ use crate::{
     command::Command,
     times::utc,
     view::{
+        comparison::Comparison,
         form,
-        numbers::counted,
+        numbers::{count, counted},
         parts::{sentence, topic_link},
+        payload::preview,
     },
 };
+
+/// The parameter that a confirmation has.
+const REVIEWED: &str = "reviewed";
 
 pub(super) fn form(visit: &Visit) -> Markup {
     html! {
@@ -35,6 +40,50 @@ struct Undo {
 }
 
 impl Undo {
+    /// Shows the topic before and after. The API counts cancelled records without naming them, so only one with a known id has details.
+    async fn comparison(&self, visit: &Visit, copied: i64) -> Markup {
+        // A confirmation shows nothing.
+        if visit.params.has(REVIEWED) {
+            return html! {};
+        }
+        let mut comparison = Comparison::default();
+        if let Ok(topic) = visit.topic(&self.filter.topic).await {
+            let [before, after] =
+                [topic.held, topic.held + copied].map(|held| html! { (count(held)) });
+            comparison.row("Held records of the topic", before, after);
+        }
+        if let Some(history) = self.history().await {
+            if !history.schedule_key.is_empty() {
+                comparison.bytes("Schedule key", [Some(&history.schedule_key[..]); 2]);
+            }
+            if let Some(due) = history
+                .events
+                .iter()
+                .rev()
+                .find_map(|event| event.deliver_time)
+            {
+                comparison.row(
+                    "Due",
+                    html! { "cancelled" },
+                    visit.times.show_relative(millis(Some(&due))),
+                );
+            }
+        }
+        comparison.table()
+    }
+
+    /// Returns the history of the only record, if the undo has its id.
+    async fn history(&self) -> Option<pb::GetScheduleHistoryResponse> {
+        let request = pb::GetScheduleHistoryRequest {
+            topic: self.filter.topic.clone(),
+            partitions: self.filter.partitions.clone(),
+            schedule_id: Some(*self.cancelled.schedule_ids.first()?),
+            ..Default::default()
+        };
+        let history = self.api.schedule().get_schedule_history(request).await;
+        Some(history.ok()?.into_inner())
+    }
+
     /// Returns the number of copies, and sentences about the other records.
     async fn run(&self, dry_run: bool) -> Result<(i64, String)> {
         let mut pages = Vec::new();
@@ -147,6 +196,11 @@ pub(super) async fn plan(visit: &Visit) -> Result<Plan> {
     }
     let summary = html! {
         p { "This holds " strong { (counted(copied, "record")) } " of " (topic_link(&topic)) " again, with the same times and new schedule ids." }
+        @if let Some((since, until)) = since.zip(until) { p {
+            "They were cancelled from " (times.show(since)) " until " (times.show(until))
+            @if params.has("key") { ", and have the key " (preview(Some(params.bytes("key")))) } "."
+        } }
+        (undo.comparison(visit, copied).await)
         @if delivers { p { "Records whose time has passed are delivered at once." } }
         @if !others.is_empty() { p.notice.warning { "Others are left out." (sentence(&others)) } }
     };
@@ -184,5 +238,8 @@ pub(super) async fn plan(visit: &Visit) -> Result<Plan> {
             })
         },
     );
-    Ok(plan.pin("since", since).pin("until", until))
+    Ok(plan
+        .pin("since", since)
+        .pin("until", until)
+        .pin(REVIEWED, "yes"))
 }

@@ -69,7 +69,7 @@ pub(super) async fn page(visit: &Visit) -> Result<Page> {
             (tile("Time behind", behind.iter().flatten().max().map_or("–".into(), |ms| spoken(*ms)), "the most in the partitions below"))
             @if is_share { (tile("Waiting", count(waiting), "for a retry or their key")) }
         }
-        @if group.paused { p.notice.warning { "The group gets no records until " code { "chronosctl group resume" } "." } }
+        @if group.paused { p.notice.warning { "The group gets no records until it is resumed." } }
         (card("offsets", "Partitions", &html! {}, Ok(offsets)))
         (letters)
         (card("members", "Members", &html! {}, Ok(members(&group.members))))
@@ -77,6 +77,8 @@ pub(super) async fn page(visit: &Visit) -> Result<Page> {
     let to = |path| Link::to(path).with("group", &id);
     let buttons = html! {
         @if !is_share { (parts::action(visit, "", "Reset offsets", to("reset-offsets"))) }
+        @else if group.paused { (parts::action(visit, "", "Resume", to("resume-group"))) }
+        @else { (parts::action(visit, "", "Pause", to("pause-group"))) }
         (parts::action(visit, "danger", "Delete", to("delete-group")))
     };
     Ok(Page::new(Section::Groups, &id, body)

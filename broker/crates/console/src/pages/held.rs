@@ -112,8 +112,9 @@ pub(super) async fn page(visit: &Visit) -> Result<Page> {
         },
         body,
     );
+    let history = Link::to("history").with("topic", &topic);
     let buttons = html! {
-        a.button href=(Link::to("history").with("topic", &topic)) { "History of a key" }
+        @if visit.permissions.allow(&history) { a.button href=(history) { "History of a key" } }
         (parts::action(visit, "", "Undo cancels", Link::to("undo-cancels").with("topic", &topic).with("since", "-10m")))
         (parts::action(visit, "primary", "Produce for later", produce))
     };
@@ -261,7 +262,14 @@ async fn list(visit: &Visit, mut filter: pb::ScheduleFilter) -> Result<Markup> {
     let without_actions =
         |title: &str, body: Markup| Ok(card("records", title, &html! {}, Ok(body)));
 
-    let held = match counts_by_topic(visit, &filter).await?.as_slice() {
+    let topics = counts_by_topic(visit, &filter).await?;
+    // The links of a search in one topic name it. One in all topics continues, also if only one is left.
+    let continues = filter.topic.is_empty() && visit.params.has(search::start(visit));
+    if visit.is_search() && (topics.len() > 1 || continues) {
+        let names = topics.into_iter().map(|(name, _)| name).collect();
+        return held_list::of_topics(visit, &filter, names).await;
+    }
+    let held = match topics.as_slice() {
         [] => return without_actions("Records", nothing(visit, &filter)),
         [(topic, held)] => {
             filter.topic.clone_from(topic);
@@ -269,11 +277,7 @@ async fn list(visit: &Visit, mut filter: pb::ScheduleFilter) -> Result<Markup> {
         }
         several => {
             return without_actions(
-                if visit.is_search() {
-                    "Choose a topic to search; these counts ignore the content"
-                } else {
-                    "Choose a topic to list and change its records"
-                },
+                "Choose a topic to list and change its records",
                 topic_table(visit, several),
             );
         }

@@ -1,4 +1,4 @@
-//! The held records of a topic that the user has selected or searched.
+//! The held records that the user has selected or searched.
 
 use maud::{Markup, html};
 use proto::{admin::v1 as pb, time::millis};
@@ -10,8 +10,10 @@ use crate::{
     browse::SEARCH_TIMEOUT,
     decoding,
     held_search::{self, HeldSearch, position, times_of},
+    link::positions,
+    topic_search,
     view::{
-        choice,
+        choice::Choice,
         numbers::{bytes, counted},
         parts::{self, Tone, badge, card, table},
         payload::{name, not_decoded, preview},
@@ -34,9 +36,7 @@ pub(super) async fn list(visit: &Visit, filter: &pb::ScheduleFilter, held: i64) 
         Instant::now(),
     );
     if records.len() < visit.rows("found")?.len() {
-        search.problem = Some(
-            "a match has ended during the search, and may have a successor; search again".into(),
-        );
+        search.problem = Some(search::MATCH_ENDED.into());
     }
     search.known.extend(records.iter().map(position));
     while search.next.is_some() && records.len() < ROWS && began.elapsed() < SEARCH_TIMEOUT {
@@ -47,31 +47,19 @@ pub(super) async fn list(visit: &Visit, filter: &pb::ScheduleFilter, held: i64) 
     for record in &mut records {
         undecoded = undecoded.or(decoding::preview(visit, record).await.err());
     }
-    // A time such as `+1h` must mean the same on the next page.
-    let [from, to] = times_of(filter).map(|ms| {
-        ms.filter(|_| !visit.params.has("set-aside"))
-            .map(|ms| ms.to_string())
-            .unwrap_or_default()
-    });
-    let pinned = Visit {
-        link: visit
-            .here()
-            .with("topic", &filter.topic)
-            .with("from", from)
-            .with("to", to),
-        ..visit.clone()
-    };
+    let pinned = pinned(visit, filter);
     let step = Step {
         visit: &pinned,
-        found: records.iter().map(position).collect(),
+        found: positions(records.iter().map(position)),
+        is_full: records.len() >= ROWS,
         next: search.next,
         percent: search.percent,
         problem: search.problem,
     };
-    let title = match records.len() {
-        _ if !visit.is_search() => counted(held, "record"),
-        count if step.has_all() => counted(count, "matching record"),
-        _ => "Some matching records".into(),
+    let title = if visit.is_search() {
+        step.title(records.len(), "record")
+    } else {
+        counted(held, "record")
     };
     let actions = html! { @if !records.is_empty() {
         (search::export(&pinned, "held"))
@@ -85,10 +73,11 @@ pub(super) async fn list(visit: &Visit, filter: &pb::ScheduleFilter, held: i64) 
         ("move", "Move chosen"),
         ("cancel", "Cancel chosen"),
     ];
+    let choice = Choice::new(visit, &filter.topic, &for_chosen);
     let body = html! {
         (step.state())
         (not_decoded(undecoded.as_ref()))
-        @if !records.is_empty() { (choice::form(visit, &filter.topic, &record_table(visit, &records), &for_chosen)) }
+        @if !records.is_empty() { (choice.form(&record_table(visit, &records, Some(&choice)))) }
         @else if step.is_final() { (nothing(visit, filter)) }
         (step.pager("Next page"))
     };
@@ -98,6 +87,49 @@ pub(super) async fn list(visit: &Visit, filter: &pb::ScheduleFilter, held: i64) 
         &actions,
         Ok(body),
     ))
+}
+
+/// Returns one page of the matches in several topics. Actions and exports need one topic.
+pub(super) async fn of_topics(
+    visit: &Visit,
+    filter: &pb::ScheduleFilter,
+    topics: Vec<String>,
+) -> Result<Markup> {
+    let pinned = pinned(visit, filter);
+    let (mut records, step) = topic_search::step::<pb::ScheduledMessage>(&pinned, topics).await?;
+    records.sort_by_key(|record| millis(record.deliver_time.as_ref()));
+    let mut undecoded = None;
+    for record in &mut records {
+        undecoded = undecoded.or(decoding::preview(visit, record).await.err());
+    }
+    let body = html! {
+        (step.state())
+        (not_decoded(undecoded.as_ref()))
+        @if !records.is_empty() {
+            (record_table(&pinned, &records, None))
+            p.padded.muted { "Click a topic to change or export its matches." }
+        } @else if step.is_final() { (nothing(visit, filter)) }
+        (step.pager("Next page"))
+    };
+    let title = format!("{} in all topics", step.title(records.len(), "record"));
+    Ok(card("records", &title, &html! {}, Ok(body)))
+}
+
+/// Returns a visit whose links have the topic and the times of a filter. A time such as `+1h` must mean the same on the next page.
+fn pinned(visit: &Visit, filter: &pb::ScheduleFilter) -> Visit {
+    let [from, to] = times_of(filter).map(|ms| {
+        ms.filter(|_| !visit.params.has("set-aside"))
+            .map(|ms| ms.to_string())
+            .unwrap_or_default()
+    });
+    Visit {
+        link: visit
+            .here()
+            .with("topic", &filter.topic)
+            .with("from", from)
+            .with("to", to),
+        ..visit.clone()
+    }
 }
 
 pub(super) fn nothing(visit: &Visit, filter: &pb::ScheduleFilter) -> Markup {
@@ -116,13 +148,19 @@ pub(super) fn nothing(visit: &Visit, filter: &pb::ScheduleFilter) -> Markup {
     }
 }
 
-fn record_table(visit: &Visit, records: &[pb::ScheduledMessage]) -> Markup {
+/// Returns the table of one topic, whose rows the user can choose. Without `choice`, it is a table of several topics.
+fn record_table(
+    visit: &Visit,
+    records: &[pb::ScheduledMessage],
+    choice: Option<&Choice<'_>>,
+) -> Markup {
     let has_keys = records
         .iter()
         .any(|it| held_record::schedule_key(it).is_some());
     let rows = html! {
         @for record in records { tr {
-            td.nowrap { (choice::checkbox(visit, position(record))) a href=(held_record::link(record)) { (record.partition) ":" (record.schedule_id) } }
+            @if choice.is_none() { td.cut.key { a href=(visit.here().without(&["page"]).with("topic", &record.topic)) { (name(&record.topic)) } } }
+            td.nowrap { @if let Some(choice) = choice { (choice.checkbox(position(record))) } a href=(held_record::link(record)) { (record.partition) ":" (record.schedule_id) } }
             @if has_keys { td.cut.key { @if let Some(key) = held_record::schedule_key(record) {
                 a href=(schedules::address("history", &record.topic, key)) { (preview(Some(key))) }
             } } }
@@ -141,6 +179,7 @@ fn record_table(visit: &Visit, records: &[pb::ScheduledMessage]) -> Markup {
         "#Size",
     ];
     columns.retain(|column| has_keys || *column != "Schedule key");
+    columns.splice(..0, choice.is_none().then_some("Topic"));
     table("Table of held records", &columns, &rows)
 }
 

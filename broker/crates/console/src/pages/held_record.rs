@@ -39,16 +39,16 @@ pub(crate) fn address(path: &str, topic: &str, partition: i32, id: i64) -> Link 
 }
 
 /// Returns the last value of a header.
-fn header<'a>(record: &'a pb::ScheduledMessage, name: &str) -> Option<&'a [u8]> {
-    record
-        .headers
-        .iter()
-        .rfind(|header| header.key == name)?
-        .value
-        .as_deref()
+pub(crate) fn last_header<'a>(headers: &'a [pb::Header], name: &str) -> Option<&'a [u8]> {
+    let last = headers.iter().rfind(|header| header.key == name);
+    last?.value.as_deref()
 }
 
-pub(super) fn schedule_key(record: &pb::ScheduledMessage) -> Option<&[u8]> {
+fn header<'a>(record: &'a pb::ScheduledMessage, name: &str) -> Option<&'a [u8]> {
+    last_header(&record.headers, name)
+}
+
+pub(crate) fn schedule_key(record: &pb::ScheduledMessage) -> Option<&[u8]> {
     header(record, SCHEDULE_KEY)
 }
 

@@ -11,6 +11,7 @@ mod held_list;
 pub(crate) mod held_record;
 mod history;
 mod jobs;
+mod missed;
 mod overview;
 pub(crate) mod record;
 pub(crate) mod records;

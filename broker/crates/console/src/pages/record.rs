@@ -75,8 +75,8 @@ pub(super) async fn page(visit: &Visit) -> Result<Page> {
         .with("topic", &topic)
         .with("positions", positions([(partition, offset)]));
     let buttons = html! {
-        @if letter.is_some() { (parts::action(visit, "primary", "Redrive", redrive)) }
-        @if record.value.is_some() { (parts::action(visit, "", "Produce again", to("produce").with("source", "record"))) }
+        @if let Some(letter) = &letter { (parts::action(visit, "primary", "Redrive", redrive.with("group", &letter.group))) }
+        (parts::action(visit, "", "Produce again", to("produce").with("source", "record")))
         (parts::action(visit, "", "Replay from here", Link::to("replay").with("topic", &topic).with_number("from", time)))
     };
     let page = Page::new(

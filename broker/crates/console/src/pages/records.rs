@@ -14,12 +14,14 @@ use crate::{
     browse::{self, Row, Search},
     link::positions,
     view::{
-        choice, form,
+        choice::Choice,
+        form,
         numbers::{bytes, counted},
         parts::{self, card, group_link, table},
         payload::{name, not_decoded, preview},
         search::{self, Step},
     },
+    visit::ROWS,
 };
 
 /// A topic with more partitions is read one partition at a time.
@@ -264,11 +266,8 @@ async fn list(visit: &Visit, topic: &str, is_forward: bool) -> Result<(Vec<Row>,
     }
     let step = Step {
         visit,
-        found: search
-            .rows
-            .iter()
-            .map(|row| (row.partition, row.offset))
-            .collect(),
+        found: positions(search.rows.iter().map(|row| (row.partition, row.offset))),
+        is_full: search.rows.len() >= ROWS,
         next: (!rest.is_empty()).then(|| positions(rest)),
         percent: Some(100 - 100 * search.unread() / all.max(1)),
         problem: search.problem,
@@ -305,16 +304,17 @@ pub(super) fn redrive_all(visit: &Visit, topic: &str, group: &str, rows: &[Row])
 /// Returns a table of records. If all are dead letters, it has their sources and reasons, too.
 pub(super) fn record_table(visit: &Visit, topic: &str, records: &[Row]) -> Markup {
     let are_letters = records.iter().all(|row| row.dead_letter.is_some());
+    let choice = Choice::new(visit, topic, &[("redrive", "Redrive chosen")]);
     let rows = html! {
         @for row in records { tr {
-            td.nowrap { @if are_letters && !row.is_redriven { (choice::checkbox(visit, (row.partition, row.offset))) } a href=(record::address("record", topic, row.partition, row.offset)) { (row.partition) ":" (row.offset) } }
+            td.nowrap { @if are_letters && !row.is_redriven { (choice.checkbox((row.partition, row.offset))) } a href=(record::address("record", topic, row.partition, row.offset)) { (row.partition) ":" (row.offset) } }
             td.nowrap { (visit.times.show(row.time)) }
             @if let Some(letter) = row.dead_letter.as_ref().filter(|_| are_letters) {
                 td.cut.key { (group_link(&letter.group)) div { (record::source_of(letter)) } }
                 td.cut.half { (preview(row.key.as_deref())) br; (preview(row.value.as_deref())) }
                 td.number { (letter.tries.unwrap_or(0)) }
                 td.wrap { (name(letter.reason.as_deref().unwrap_or_default())) }
-                td.number { @if row.is_redriven { span.muted { "Redriven" } } @else { (parts::action(visit, "small", "Redrive", redrive(topic, row))) } }
+                td.number { @if row.is_redriven { span.muted { "Redriven" } } @else { (parts::action(visit, "small", "Redrive", redrive(topic, row).with("group", &letter.group))) } }
             } @else {
                 td.cut.key { (preview(row.key.as_deref())) }
                 td.cut { (preview(row.value.as_deref())) }
@@ -332,12 +332,7 @@ pub(super) fn record_table(visit: &Visit, topic: &str, records: &[Row]) -> Marku
             "Reason",
             "#Actions",
         ];
-        choice::form(
-            visit,
-            topic,
-            &table("Table of dead letters", &columns, &rows),
-            &[("redrive", "Redrive chosen")],
-        )
+        choice.form(&table("Table of dead letters", &columns, &rows))
     } else {
         table(
             "Table of records",

@@ -9,10 +9,11 @@ use proto::{
 };
 use tokio::time::Instant;
 
-use super::{held, held_list, held_record};
+use super::{held, held_list, held_record, missed};
 use crate::{
     Error, Link, Page, Result, Section, Visit,
     browse::SEARCH_TIMEOUT,
+    schedule_search, topic_search,
     view::{
         form,
         numbers::count,
@@ -25,6 +26,9 @@ use crate::{
 
 /// The number of next times that a page shows.
 pub(crate) const NEXT_TIMES: i32 = 5;
+
+/// The title of the column by which lists are sorted at first.
+const BY_KEY: &str = "Schedule key";
 
 /// The most topics that are checked for schedules, and those at the same time.
 const TOPICS_MAX: usize = 100;
@@ -67,7 +71,7 @@ pub(super) async fn list(visit: &Visit) -> Result<Page> {
         Ok((title, list)) => (title, Ok(list)),
         Err(why) => ("Schedules".to_owned(), Err(why)),
     };
-    let fields = html! { (form::text(visit, "topic", "Topic", "")) (form::text(visit, "name", "Key contains", "")) (form::text(visit, "schedule-key", "Whole key", "")) };
+    let fields = html! { (form::text(visit, "topic", "Topic", "all topics")) (form::text(visit, "name", "Key contains", "")) (form::text(visit, "schedule-key", "Whole key", "")) };
     let body = html! { (form::filters(visit, &["sort"], &fields)) (card("schedules", &title, &html! {}, list)) };
     let new = Link::to("produce")
         .with("topic", &topic)
@@ -75,11 +79,68 @@ pub(super) async fn list(visit: &Visit) -> Result<Page> {
         .with("zone", visit.times.zone_name());
     Ok(Page::new(Section::Schedules, "Schedules", body)
         .with_buttons(parts::action(visit, "primary", "New schedule", new))
-        .live(!topic.is_empty() && !reads_all(visit)))
+        .live(!topic.is_empty() && !reads_all(visit) && !is_search(visit)))
 }
 
+/// Returns whether the user wants another order than that of the API, which is by key.
 fn reads_all(visit: &Visit) -> bool {
-    visit.params.has("sort") || visit.params.has("name")
+    !["", BY_KEY].contains(&visit.params.word("sort").as_str())
+}
+
+fn is_search(visit: &Visit) -> bool {
+    visit.params.has("schedule-key") || visit.params.has("name") && !reads_all(visit)
+}
+
+/// Takes a step of the search for a key, in one topic or in all.
+async fn search(visit: &Visit, filter: &pb::ScheduleFilter) -> Result<(String, Markup)> {
+    let (topics, place) = if filter.topic.is_empty() {
+        let topics = held::counts_by_topic(visit, filter).await?.into_iter();
+        (
+            topics.map(|(name, _)| name).collect(),
+            "all topics".to_owned(),
+        )
+    } else {
+        (vec![filter.topic.clone()], name(&filter.topic))
+    };
+    let (found, step) = topic_search::step::<pb::Schedule>(visit, topics).await?;
+    let advice =
+        html! { "If it has ended, \"History of a key\" on the page of held records shows that." };
+    let list = html! {
+        (step.state())
+        @if !found.is_empty() { (schedule_table(visit, &found, filter.topic.is_empty())) }
+        @else if step.is_final() { (parts::empty("No schedule matches.", &advice)) }
+        (step.pager("Next page"))
+    };
+    Ok((
+        format!("{} in {place}", step.title(found.len(), "schedule")),
+        list,
+    ))
+}
+
+/// Returns a table of schedules. That of one topic can be sorted.
+fn schedule_table(visit: &Visit, schedules: &[pb::Schedule], has_topics: bool) -> Markup {
+    let rows = html! {
+        @for schedule in schedules { @if let Some(held) = &schedule.message { tr {
+            @let times = schedule.recurrence.clone().unwrap_or_default();
+            @if has_topics { td.cut.key { a href=(visit.here().without(&["page"]).with("topic", &held.topic)) { (name(&held.topic)) } } }
+            td.cut.half { a href=(address("schedule", &held.topic, &schedule.schedule_key)) { (preview(Some(&schedule.schedule_key))) } }
+            td.cut.half { (preview(Some(times.rule.as_bytes()))) " " span.muted { (name(&times.zone)) } }
+            td { (state(schedule)) }
+            td.nowrap { @if schedule.paused { "–" } @else { (held_list::due(visit, held)) } }
+            td.number { (count(schedule.delivered)) }
+        } } }
+    };
+    let (label, mut columns) = (
+        "Table of schedules",
+        vec![BY_KEY, "Rule", "State", "Next", "#Delivered"],
+    );
+    if has_topics {
+        columns.insert(0, "Topic");
+    }
+    if has_topics || visit.params.has("schedule-key") {
+        return parts::table(label, &columns, &rows);
+    }
+    Order::new(visit, BY_KEY).table(label, &columns, &rows)
 }
 
 /// Keeps a topic unless it is known to have no schedule that the user may see.
@@ -125,9 +186,11 @@ async fn sorted_page(
             .await?
             .into_inner();
         read += page.schedules.len();
-        schedules.extend(page.schedules.into_iter().filter(|one| {
-            sorted::contains(visit, "name", &String::from_utf8_lossy(&one.schedule_key))
-        }));
+        schedules.extend(
+            page.schedules
+                .into_iter()
+                .filter(|one| schedule_search::matches(visit, one)),
+        );
         request.page_token = page.next_page_token;
         if request.page_token.is_empty()
             || schedules.len() >= sorted::ROWS_MAX
@@ -152,7 +215,10 @@ async fn sorted_page(
             schedules,
             next_page_token,
         },
-        sorted::lacks(&request.page_token, read),
+        html! {
+            (sorted::lacks(&request.page_token, read))
+            @if !request.page_token.is_empty() { p.padded { a href=(visit.here().without(&["sort", "page"])) { "Show all, in the order of their keys" } } }
+        },
     ))
 }
 
@@ -162,6 +228,9 @@ async fn list_or_topics(visit: &Visit, topic: &str) -> Result<(String, Markup)> 
         recurring: true,
         ..Default::default()
     };
+    if is_search(visit) {
+        return search(visit, &filter).await;
+    }
     let next = html! { "Produce a record with the headers " code { "chronos-repeat=@daily" } " and " code { "chronos-schedule-key" } "." };
     let nothing = parts::empty("There is no schedule.", &next);
     if topic.is_empty() {
@@ -191,15 +260,8 @@ async fn list_or_topics(visit: &Visit, topic: &str) -> Result<(String, Markup)> 
         }
     }
     let title = format!("Schedules in {}", name(&filter.topic));
-    let (order, mut lacks) = (Order::new(visit, "Schedule key"), html! {});
-    let page = if visit.params.has("schedule-key") {
-        let mut visit = visit.clone();
-        visit.params.set("topic", &filter.topic);
-        pb::ListSchedulesResponse {
-            schedules: find(&visit).await?,
-            next_page_token: String::new(),
-        }
-    } else if reads_all(visit) {
+    let (order, mut lacks) = (Order::new(visit, BY_KEY), html! {});
+    let page = if reads_all(visit) {
         let page;
         (page, lacks) = sorted_page(visit, filter, &order).await?;
         page
@@ -216,20 +278,10 @@ async fn list_or_topics(visit: &Visit, topic: &str) -> Result<(String, Markup)> 
             .await?
             .into_inner()
     };
-    let rows = html! {
-        @for schedule in &page.schedules { @if let Some(held) = &schedule.message { tr {
-            @let times = schedule.recurrence.clone().unwrap_or_default();
-            td.cut.half { a href=(address("schedule", &held.topic, &schedule.schedule_key)) { (preview(Some(&schedule.schedule_key))) } }
-            td.cut.half { (preview(Some(times.rule.as_bytes()))) " " span.muted { (name(&times.zone)) } }
-            td { (state(schedule)) }
-            td.nowrap { @if schedule.paused { "–" } @else { (held_list::due(visit, held)) } }
-            td.number { (count(schedule.delivered)) }
-        } } }
-    };
     let list = html! {
         (lacks)
         @if page.schedules.is_empty() && page.next_page_token.is_empty() && !reads_all(visit) { (nothing) }
-        @else { (order.table("Table of schedules", &["Schedule key", "Rule", "State", "Next", "#Delivered"], &rows)) }
+        @else { (schedule_table(visit, &page.schedules, false)) }
         (parts::pager(visit, &page.next_page_token, "Next page"))
     };
     Ok((title, list))
@@ -252,7 +304,7 @@ pub(crate) fn next_times(visit: &Visit, times: &[prost_types::Timestamp]) -> Mar
     } } }
 }
 
-fn tiles(visit: &Visit, schedule: &pb::Schedule) -> Markup {
+async fn tiles(visit: &Visit, schedule: &pb::Schedule) -> Markup {
     let rule = schedule.recurrence.clone().unwrap_or_default();
     let until = rule
         .until_time
@@ -263,10 +315,10 @@ fn tiles(visit: &Visit, schedule: &pb::Schedule) -> Markup {
     let most = (rule.count > 0).then(|| format!("of {}", count(rule.count)));
     html! {
         dl.tiles #figures data-live {
-            (tile("Rule", html! { code { (name(&rule.rule)) } }, name(&rule.zone)))
+            (tile("Rule", html! { code { (name(&rule.rule)) } }, html! { (name(&rule.zone)) @if let Some(jitter) = jitter { @if !rule.zone.is_empty() { ", " } (jitter) } }))
             (tile("State", state(schedule), until.unwrap_or_default()))
             (tile("Delivered", count(schedule.delivered), most.unwrap_or_default()))
-            (tile("Missed occurrences", if rule.missed.is_empty() { "latest" } else { &rule.missed }, jitter.unwrap_or_default()))
+            @if schedule.recurrence.is_some() { (missed::tile(visit, schedule, if rule.missed.is_empty() { "latest" } else { &rule.missed }).await) }
         }
     }
 }
@@ -305,7 +357,7 @@ pub(super) async fn one(visit: &Visit) -> Result<Page> {
             }
         }
         @if !schedule.problem.is_empty() { p.notice.bad { (sentence(&schedule.problem)) } }
-        (tiles(visit, &schedule))
+        (tiles(visit, &schedule).await)
         (card("times", title, &occurrence, Ok(next_times(visit, &schedule.next_times))))
         (payload::record(visit, held.clone(), &download).await)
     };

@@ -1,6 +1,7 @@
 //! Turns values into HTML. Nothing here calls the API.
 
 pub(crate) mod choice;
+pub(crate) mod comparison;
 pub(crate) mod form;
 pub(crate) mod layout;
 pub(crate) mod numbers;

@@ -90,9 +90,9 @@ pub(crate) fn command(line: &str) -> Markup {
     html! { div.command { code { (line) } button.button.small type="button" data-copy hidden { "Copy" } } }
 }
 
-/// Returns a link to an action, which leads back to this page. A read-only console has none.
+/// Returns a link to an action, which leads back to this page. A user who may not use it gets none.
 pub(crate) fn action(visit: &Visit, class: &str, title: &str, link: Link) -> Markup {
-    html! { @if !visit.is_read_only { a.button.(class) href=(link.with("back", visit.here().to_string())) { (title) } } }
+    html! { @if visit.offers(&link) { a.button.(class) href=(link.with("back", visit.here().to_string())) { (title) } } }
 }
 
 /// Returns the links to the first and to the next page. `next` is the parameter `page` of the next one; empty if there is none.

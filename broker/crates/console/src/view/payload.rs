@@ -1,4 +1,4 @@
-//! Shows keys, values and headers: JSON indented, other text as it is, and other bytes in hex. Long ones are cut.
+//! Shows keys, values and headers: JSON indented and with readable letters, other text as it is, and other bytes in hex. Long ones are cut.
 
 use std::fmt::Write;
 
@@ -54,6 +54,8 @@ pub(crate) fn name(text: &str) -> String {
 }
 
 fn line(bytes: Option<&[u8]>, max: usize) -> Markup {
+    let bytes = bytes.map(content::readable);
+    let bytes = bytes.as_deref();
     html! {
         @match bytes.map(|bytes| (bytes, text_of(bytes, max))) {
             None => span.muted { "null" },
@@ -112,6 +114,7 @@ pub(crate) fn not_decoded(why: Option<&crate::Error>) -> Markup {
 
 /// Returns the kind of a value, its start, and whether there is more.
 fn block(bytes: &[u8]) -> (&'static str, Markup, bool) {
+    let bytes = &*content::readable(bytes);
     let Some(text) = text_of(bytes, VALUE_BYTES_MAX) else {
         let first = bytes.get(..VALUE_BYTES_MAX / 4).unwrap_or(bytes);
         return (
@@ -215,6 +218,20 @@ mod tests {
         let json = r#"{"a":12345678901234567890.10, "a":[ ],"b":["x\\",{"c":"\",{"}]}"#;
         let expected = "{\n  \"a\": 12345678901234567890.10,\n  \"a\": [],\n  \"b\": [\n    \"x\\\\\",\n    {\n      \"c\": \"\\\",{\"\n    }\n  ]\n}";
         assert_eq!(indent(json), (expected.to_owned(), false));
+    }
+
+    #[test]
+    fn the_text_of_a_page_is_readable_and_finds_its_record() {
+        let json = br#"{"id":42,"name":"Zo\u00eb \u003cb\u003e \u202e"}"#;
+        assert!(preview(Some(json)).0.contains(r"Zoë &lt;b&gt; \u202e"));
+        assert!(block(json).1.0.contains(r"Zoë &lt;b&gt; \u202e"));
+        let (page, _) = indent(str::from_utf8(&content::readable(json)).unwrap());
+        for line in escape::lines(&page).lines() {
+            let matcher = content::Matcher::new(line, "").unwrap().unwrap();
+            let registry = content::Registry::default();
+            let found = matcher.matches(&registry, None, Some(json), std::iter::empty());
+            assert_eq!(found, Ok(true), "{line}");
+        }
     }
 
     #[test]

@@ -2,12 +2,14 @@
 
 use maud::{Markup, html};
 
-use super::{form, parts};
-use crate::{Visit, browse::SEARCH_TIMEOUT, link::positions, visit::ROWS};
+use super::{form, numbers::counted, parts};
+use crate::{Visit, browse::SEARCH_TIMEOUT};
 
 /// The script takes so many steps, and then the user must ask for more.
 const STEPS_MAX: u64 = 20;
 pub(crate) const ADVICE: &str = "Key, header and field must match as a whole, and capitals matter. For a key with a schema, use Contains.";
+pub(crate) const MATCH_ENDED: &str =
+    "a match has ended during the search, and may have a successor; search again";
 
 pub(crate) fn fields(visit: &Visit, header_example: &str) -> Markup {
     html! {
@@ -37,8 +39,10 @@ pub(crate) fn start(visit: &Visit) -> &'static str {
 /// The result of a step.
 pub(crate) struct Step<'a> {
     pub(crate) visit: &'a Visit,
-    /// The rows of the page so far.
-    pub(crate) found: Vec<(i32, i64)>,
+    /// The names of the page's rows so far.
+    pub(crate) found: String,
+    /// Whether further rows belong to the next page.
+    pub(crate) is_full: bool,
     /// Where to continue; `None` at the end.
     pub(crate) next: Option<String>,
     pub(crate) percent: Option<i64>,
@@ -56,9 +60,13 @@ impl Step<'_> {
         self.next.is_none() && !self.has_gaps()
     }
 
-    /// Returns whether the page has each record that matches.
-    pub(crate) fn has_all(&self) -> bool {
-        self.is_final() && !self.visit.params.has("page")
+    /// Returns a title that has the number of rows only if the page has each match.
+    pub(crate) fn title(&self, rows: usize, noun: &str) -> String {
+        if self.is_final() && !self.visit.params.has("page") {
+            counted(rows, &format!("matching {noun}"))
+        } else {
+            format!("Some matching {noun}s")
+        }
     }
 
     /// Says what the rows lack, and leads to the next step.
@@ -75,14 +83,14 @@ impl Step<'_> {
         let link = self
             .visit
             .here()
-            .with("found", positions(self.found.clone()))
+            .with("found", &self.found)
             .with("steps", steps.to_string());
         let link = link.with("gaps", if self.has_gaps() { "some" } else { "" });
         html! {
             @if self.has_gaps() { p.notice.warning {
                 "The list can lack records" @if let Some(why) = &self.problem { ": " (parts::sentence(why)) } "."
             } }
-            @if let Some(next) = self.next.as_ref().filter(|_| self.found.len() < ROWS) { div.notice.warning.searching role="status" {
+            @if let Some(next) = self.next.as_ref().filter(|_| !self.is_full) { div.notice.warning.searching role="status" {
                 p { strong { "The search is not finished." } " It pauses after " (STEPS_MAX * SEARCH_TIMEOUT.as_secs()) " seconds." }
                 @if let Some(percent) = self.percent { progress max="100" value=(percent) aria-label="Searched" {} span { (percent) " %" } }
                 a.button.small href=(link.with("resume", next)) data-continue[steps < STEPS_MAX] { "Search further" }
@@ -96,7 +104,7 @@ impl Step<'_> {
             self.visit,
             self.next
                 .as_deref()
-                .filter(|_| self.found.len() >= ROWS)
+                .filter(|_| self.is_full)
                 .unwrap_or_default(),
             title,
         )

@@ -108,6 +108,28 @@ def test_a_command_that_waits_for_a_transaction_doubles_no_record_of_another_par
     assert sorted(record.value() for record in records(cluster, name, 2)) == [b"appended and not acked", b"behind the cancel", b"known", b"known"]
 
 
+def test_waiting_commands_keep_their_order_and_end_with_their_connection(cluster: Cluster, name: str) -> None:
+    """The first producer has no sequences, and a short timeout. The second one gives up, and leaves."""
+    create_topic(cluster.bootstrap, name)
+    client = transactional(cluster.bootstrap, name)
+    begin(client, name, ("of the transaction", {KEY: "k", AFTER: "1h"}))
+    settings = {"enable.idempotence": False, "request.timeout.ms": 100, "batch.num.messages": 1}
+    staying, leaving = producer(cluster.bootstrap, **settings), producer(cluster.bootstrap, **settings, **{"message.timeout.ms": 1000})
+    staying.produce(name, "cancelled", headers={KEY: "k", AFTER: "1h"})
+    staying.produce(name, "", headers={KEY: "k", CANCEL: "key"})
+    staying.produce(name, "behind the cancel")
+    for key in "k", "other":
+        leaving.produce(name, "", headers={KEY: key, CANCEL: "key"})
+    assert not leaving.flush(WAIT_S)
+    del leaving
+    wait_until("the node notices", lambda: "the client has left" in cluster.leader(name).log(), WAIT_S)
+    offsets(cluster.bootstrap, name, ("newer", {KEY: "other", AFTER: "1h"}))
+    assert len(staying) == 3 and not records(cluster, name)
+    client.commit_transaction(WAIT_S)
+    assert not staying.flush(WAIT_S)
+    assert values(cluster, name) == ["newer"]
+
+
 def test_an_operator_ends_a_transaction_and_its_record_is_delivered(cluster: Cluster, name: str) -> None:
     create_topic(cluster.bootstrap, name)
     offsets(cluster.bootstrap, name, ("named", {KEY: "k", AFTER: "1h"}))

@@ -14,6 +14,7 @@
 use std::{
     io,
     net::SocketAddr,
+    os::fd::{AsRawFd, BorrowedFd, RawFd},
     pin::{Pin, pin},
     sync::Arc,
     time::Duration,
@@ -40,7 +41,7 @@ use crate::{
     dispatch::{NO_MEMORY, dispatch},
     error_log,
     frame::{self, FrameError},
-    header,
+    hangup, header,
     idle::Idle,
     login::{ConnectionLogin, Route},
     response_queue::{ResponseQueue, WriterEnded},
@@ -80,6 +81,7 @@ pub(crate) async fn run<S: Service>(
     if stream.set_nodelay(true).is_err() {
         return;
     }
+    let socket = stream.as_raw_fd();
     let accepted = tokio::select! {
     biased;
     () = shutdown.cancelled() => return,
@@ -91,6 +93,12 @@ pub(crate) async fn run<S: Service>(
     };
     let login = ConnectionLogin::new(&shared.listener, session, slot);
     let (reader, writer) = stream.into_split();
+    let input = Input {
+        reader,
+        socket,
+        buffer: BytesMut::new(),
+        read_bytes: READ_BYTES_MIN,
+    };
     let (responses, pending, progress) = ResponseQueue::new(&*service);
     let idle = Arc::new(Idle::new(service.limits().idle));
     let writing = write_responses(
@@ -110,7 +118,7 @@ pub(crate) async fn run<S: Service>(
             shared.log_full(peer);
             return write.abort();
         }
-        why = read_requests(reader, (peer, slot), login, &service, shared, &responses, &idle) => {
+        why = read_requests(input, (peer, slot), login, &service, shared, &responses, &idle) => {
             if let Some(why) = why {
                 debug!(%peer, why, "connection closed");
             }
@@ -155,7 +163,7 @@ async fn accept(
 /// Reads and handles requests until the connection ends. Returns the reason, or `None` if the client closed it or the
 /// reason is already logged.
 async fn read_requests<S: Service>(
-    reader: ReadHalf,
+    mut input: Input,
     (peer, slot): (SocketAddr, &Slot),
     mut login: ConnectionLogin<'_>,
     service: &Arc<S>,
@@ -166,11 +174,6 @@ async fn read_requests<S: Service>(
     let log = |why: &str| {
         error_log::closed(&shared.listener.name, peer, why);
         None
-    };
-    let mut input = Input {
-        reader,
-        buffer: BytesMut::new(),
-        read_bytes: READ_BYTES_MIN,
     };
     let mut reserved = None;
     let mut timer = pin!(sleep(Duration::ZERO));
@@ -220,7 +223,9 @@ async fn read_requests<S: Service>(
                 let client = (login.origin(), slot);
                 let must_wait = responses.is_handling();
                 // This future takes several KiB. Without the box, each idle connection would keep them.
-                Box::pin(dispatch(frame, client, service, must_wait)).await
+                let mut handling = Box::pin(dispatch(frame, client, service, must_wait));
+                let hung_up = &login.origin().hung_up;
+                hangup::while_handling(handling.as_mut(), input.socket(), hung_up).await
             }
             Route::Login => Box::pin(login.handle(frame, &**service)).await.map(Some),
             Route::Close(why) => Err(why),
@@ -322,12 +327,23 @@ fn memory_of(buffer: &[u8]) -> Option<usize> {
 /// The half of a connection that reads, and the bytes that are not handled yet.
 struct Input {
     reader: ReadHalf,
+    /// The descriptor of the reader's socket. With TLS, the reader does not give access to it.
+    socket: RawFd,
     buffer: BytesMut,
     /// The least space that the buffer has before a read. It grows while reads fill it.
     read_bytes: usize,
 }
 
 impl Input {
+    #[expect(
+        unsafe_code,
+        reason = "a copy of the descriptor would halve the number of connections"
+    )]
+    fn socket(&self) -> BorrowedFd<'_> {
+        // SAFETY: The reader owns this socket, and keeps it open while `self` is borrowed.
+        unsafe { BorrowedFd::borrow_raw(self.socket) }
+    }
+
     /// Returns the socket if it has no TLS, and no other request is complete. Responses to requests that arrived together are sent together.
     fn quiet_socket(&self) -> Option<&TcpStream> {
         match &self.reader {
@@ -342,6 +358,7 @@ impl Input {
             reader,
             buffer,
             read_bytes,
+            ..
         } = self;
         // Frees the memory of earlier frames while the client sends nothing. `capacity` does not count this
         // memory until it is reclaimed.

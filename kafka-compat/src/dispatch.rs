@@ -130,6 +130,9 @@ pub(crate) async fn dispatch<S: Service>(
             service.on_request_done(api, received.elapsed(), None);
             Ok(None)
         }
+        Reply::Close if origin.hung_up.is_cancelled() => Err(
+            "the client has left while a request waited; its remaining requests are dropped".into(),
+        ),
         Reply::Close if is_produce => Err("Produce without acks failed".into()),
         Reply::Close => Err(format!("this node does not answer {api:?} now")),
     }

@@ -17,6 +17,7 @@ pub mod fetch_response;
 pub mod fields;
 pub mod frame;
 pub mod guard;
+mod hangup;
 pub mod header;
 mod idle;
 pub mod limits;

@@ -21,6 +21,8 @@ pub struct Origin {
     pub session: Session,
     /// Cancelled when the connection reads no more requests.
     pub closed: CancellationToken,
+    /// Cancelled if the client closes the connection while a request waits. Its later requests are still handled, unless that one closes it.
+    pub hung_up: CancellationToken,
     created: Instant,
     /// Until when no request is read, in milliseconds after `created`; 0 if the connection is not muted.
     muted_until_ms: AtomicU64,
@@ -34,6 +36,7 @@ impl Origin {
         Self {
             session,
             closed: CancellationToken::new(),
+            hung_up: CancellationToken::new(),
             created: Instant::now(),
             muted_until_ms: AtomicU64::new(0),
             expires_ms: AtomicU64::new(NEVER),

@@ -7,6 +7,8 @@
 //! - v8 adds errors of single records (KIP-467). v10 adds hints at new leaders (KIP-951), which a single node does not need. v13 has topic
 //!   ids instead of names (KIP-516).
 //! - A record whose message id is already in the log is left out, and acknowledged as if it had been appended (see [`partition::message_ids`]).
+//! - A batch waits for an open transaction that has one of its message ids or schedule keys. If the client leaves meanwhile, the batch and the later
+//!   requests of its connection are dropped: they would undo what the client has sent since.
 //! - A client can ask for the effect of each record (see [`common::effect`]).
 //! - A batch of a transaction is appended when the coordinator knows that the partition is part of the transaction. The client has added
 //!   the partition before; from v12 on the broker adds it here (KIP-890), and later requests of the connection wait for that.
@@ -88,6 +90,7 @@ pub(super) async fn handle(
         may_set_aside: true,
         is_upgraded: image.has_schedule_level(),
         deadline: begun + timeout,
+        hung_up: (acks != 0).then(|| caller.hung_up()),
     };
     let (refused, mut parts) = match transaction_of(caller, &request) {
         Err(code) => (Some(code), Parts::default()),
@@ -115,14 +118,20 @@ pub(super) async fn handle(
         }
         let mut outcomes = Vec::with_capacity(data.partition_data.len());
         for partition in last_of_each(data.partition_data) {
-            outcomes.push(match (refused, topic) {
+            let outcome = match (refused, topic) {
                 (Some(code), _) => Outcome::with_message(partition.index, &whole(code)),
                 (None, Err(code)) => Outcome::error(partition.index, code),
                 (None, Ok(topic)) => match parts.remove(&(topic.id, partition.index)).transpose() {
                     Ok(guard) => append::append(shared, topic, partition, guard).await,
-                    Err(refused) => Outcome::with_message(partition.index, &refused),
+                    Err(refused) => refused_part(broker, topic, &partition, &refused),
                 },
-            });
+            };
+            if outcome.answer.error_code == Kafka::RequestTimedOut.code()
+                && caller.hung_up().is_cancelled()
+            {
+                return Reply::Close;
+            }
+            outcomes.push(outcome);
         }
         topics.push((data.name, data.topic_id, outcomes));
     }
@@ -159,6 +168,20 @@ pub(super) async fn handle(
         response(responses)
     };
     Reply::Later(answered.boxed())
+}
+
+/// Returns the result of a batch whose transaction cannot write to its partition.
+fn refused_part(
+    broker: &Broker,
+    topic: &Topic,
+    data: &PartitionProduceData,
+    refused: &Refused,
+) -> Outcome {
+    if refused.code.is_retriable() {
+        let header = (data.records.as_ref()).and_then(|records| BatchHeader::parse(records).ok());
+        append::expect_retry(broker, (topic, data.index), header.as_ref());
+    }
+    Outcome::with_message(data.index, refused)
 }
 
 /// Appends a batch for a client of the gRPC API, and waits for its commit.

@@ -133,6 +133,11 @@ impl Caller {
         &self.origin.closed
     }
 
+    /// Returns the token that is cancelled if the client closes its connection while this request waits.
+    pub(crate) fn hung_up(&self) -> &tokio_util::sync::CancellationToken {
+        &self.origin.hung_up
+    }
+
     /// Returns the name of the listener that the client is connected to.
     pub fn listener(&self) -> &str {
         &self.session().listener

@@ -12,7 +12,7 @@ use storage::{
 };
 use tokio::time::Instant;
 
-use super::{AppendedBatch, Attempt, ProduceError, ProducedBatch, wait_for_end};
+use super::{AppendedBatch, Attempt, ProduceError, ProducedBatch};
 use crate::{
     Once,
     held::{
@@ -100,7 +100,7 @@ impl ProducedBatch<'_> {
                 Attempt::Full(error) if !is_first => return Err(error),
                 // A batch that is too large may fit without its duplicates.
                 Attempt::Full(_) | Attempt::Outdated => {}
-                Attempt::Undecided => return wait_for_end(ended, deadline).await,
+                Attempt::Undecided => return self.wait_for_end(ended, deadline).await,
             }
             is_first = false;
         }

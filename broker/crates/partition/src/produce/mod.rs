@@ -15,6 +15,7 @@ use tokio::{
     sync::futures::Notified,
     time::{Instant, timeout_at},
 };
+use tokio_util::sync::CancellationToken;
 
 use crate::{
     AppendedUnit, NotAppended, Once, Partition, Registry,
@@ -39,6 +40,8 @@ pub struct ProducedBatch<'a> {
     pub acks_all: bool,
     /// The time of the append.
     pub now: TimestampMs,
+    /// Ends the wait for a transaction, because the producer has left.
+    pub hung_up: Option<&'a CancellationToken>,
 }
 
 /// A batch that the log has.
@@ -69,6 +72,8 @@ pub enum ProduceError {
     Limit(String),
     /// An open transaction of another producer has one of the message ids or schedule keys, and has not ended in time.
     Undecided,
+    /// A batch that cancels or replaces held records has waited in vain for a transaction.
+    UndecidedCommands,
     /// No more message ids can be kept in memory.
     TooManyIds,
 }
@@ -105,17 +110,6 @@ impl Attempt {
             Self::Outdated | Self::Undecided => Err(ProduceError::Undecided),
         }
     }
-}
-
-/// Waits until a transaction has `ended`. The result lets the caller of [`ProducedBatch::append`] try again.
-async fn wait_for_end(
-    ended: Notified<'_>,
-    deadline: Instant,
-) -> Result<Option<AppendedBatch>, ProduceError> {
-    let ended = timeout_at(deadline, ended).await;
-    ended
-        .map(|()| None)
-        .map_err(|_late| ProduceError::Undecided)
 }
 
 impl ProducedBatch<'_> {
@@ -178,15 +172,50 @@ impl ProducedBatch<'_> {
                 self.partition.note_set_aside(why);
             }
         }
-        if !checked.ids.found.is_empty() {
-            return self.append_without_duplicates(checked, deadline).await;
-        }
+        let held = checked.held.as_ref();
+        let has_commands =
+            held.is_some_and(|held| !held.keys.is_empty() || !held.cancels.is_empty());
+        let result = if checked.ids.found.is_empty() {
+            self.append_whole(checked, deadline).await
+        } else {
+            self.append_without_duplicates(checked, deadline).await
+        };
+        result.map_err(|error| match error {
+            ProduceError::Undecided if has_commands => ProduceError::UndecidedCommands,
+            other => other,
+        })
+    }
+
+    /// Appends a batch without message ids.
+    async fn append_whole(
+        &self,
+        checked: Checked,
+        deadline: Instant,
+    ) -> Result<Option<AppendedBatch>, ProduceError> {
         let count = checked.batch.header.records_count;
         // This comes before the attempt, so that no end of a transaction is missed.
         let ended = self.partition.transaction_ended();
         match self.attempt(accept::accept(checked), count, None)? {
-            Attempt::Undecided => wait_for_end(ended, deadline).await,
+            Attempt::Undecided => self.wait_for_end(ended, deadline).await,
             attempt => attempt.into_result().map(Some),
+        }
+    }
+
+    /// Waits until a transaction has `ended`. The result lets the caller of [`Self::append`] try again.
+    async fn wait_for_end(
+        &self,
+        ended: Notified<'_>,
+        deadline: Instant,
+    ) -> Result<Option<AppendedBatch>, ProduceError> {
+        let waiting = timeout_at(deadline, ended);
+        let waited = match self.hung_up {
+            Some(hung_up) => Box::pin(hung_up.run_until_cancelled(waiting)).await,
+            None => Some(waiting.await),
+        };
+        let has_left = self.hung_up.is_some_and(CancellationToken::is_cancelled);
+        match waited {
+            Some(Ok(())) if !has_left => Ok(None),
+            _ => Err(ProduceError::Undecided),
         }
     }
 

@@ -1,6 +1,6 @@
 //! Gives the batch of one partition to its leader, and makes the response.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use common::effect::{self, Effect};
 use kafka_compat::{
@@ -25,6 +25,7 @@ use storage::{
     units::{DueTime, PartitionKey, TimestampMs},
 };
 use tokio::time::{Instant, timeout_at};
+use tokio_util::sync::CancellationToken;
 
 use super::{
     super::{
@@ -34,6 +35,9 @@ use super::{
     ACKS_ALL, Outcome, SYNC_TIMEOUT,
 };
 use crate::{Broker, key_placements::is_checked};
+
+/// A batch that waits beyond its deadline checks so often whether this node still leads its partition.
+const LEADER_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The part of a request that holds for all batches.
 #[derive(Clone, Copy)]
@@ -50,6 +54,8 @@ pub(super) struct Request<'a> {
     pub(super) is_upgraded: bool,
     /// How long the request may wait until a partition is open, or until it is known whether a record is a duplicate.
     pub(super) deadline: Instant,
+    /// Cancelled if the client closes its connection; `None` if it waits for no response there.
+    pub(super) hung_up: Option<&'a CancellationToken>,
 }
 
 impl<'a> Request<'a> {
@@ -64,6 +70,7 @@ impl<'a> Request<'a> {
             may_set_aside: false,
             is_upgraded: broker.metadata.image().has_schedule_level(),
             deadline: Instant::now() + SYNC_TIMEOUT,
+            hung_up: None,
         }
     }
 }
@@ -93,16 +100,7 @@ pub(super) async fn append(
     let header = records
         .as_ref()
         .and_then(|records| BatchHeader::parse(records).ok());
-    let expect_retry = || {
-        let key = PartitionKey {
-            topic: topic.id,
-            index,
-        };
-        // A node without a lease can resume in the same epoch.
-        if let (Some(header), Some(Slot::Online(partition))) = (&header, broker.registry.get(key)) {
-            partition.log().expect_retry(header);
-        }
-    };
+    let expect_retry = || expect_retry(broker, (topic, index), header.as_ref());
     let partition = match led_partition(request, topic, index).await {
         Ok(partition) => partition,
         Err(code) => {
@@ -181,6 +179,22 @@ pub(super) async fn append(
     }
 }
 
+/// Notes that a batch is refused for the moment, so that the later batches of its producer do not overtake it (ADR 14).
+pub(super) fn expect_retry(
+    broker: &Broker,
+    (topic, index): (&Topic, i32),
+    header: Option<&BatchHeader>,
+) {
+    let key = PartitionKey {
+        topic: topic.id,
+        index,
+    };
+    // A node without a lease can resume in the same epoch.
+    if let (Some(header), Some(Slot::Online(partition))) = (header, broker.registry.get(key)) {
+        partition.log().expect_retry(header);
+    }
+}
+
 /// Returns one byte for the effect of each record.
 fn effects(appended: &AppendedBatch) -> bytes::Bytes {
     match appended.report.effects.as_slice() {
@@ -196,7 +210,7 @@ async fn append_records(
     config: &TopicConfig,
     (records, guard): (Option<bytes::Bytes>, Option<Guard>),
 ) -> (TimestampMs, Result<AppendedBatch, ProduceError>) {
-    let broker = request.broker;
+    let (broker, mut deadline) = (request.broker, request.deadline);
     loop {
         let time = broker.clock.bounds();
         let batch = ProducedBatch {
@@ -207,15 +221,31 @@ async fn append_records(
             guard,
             acks_all: request.acks == ACKS_ALL,
             now: time.latest,
+            hung_up: request.hung_up,
         };
-        if let Some(result) = batch
-            .append(records.clone(), request.deadline)
-            .await
-            .transpose()
-        {
-            return (time.latest, result);
+        match batch.append(records.clone(), deadline).await.transpose() {
+            Some(Err(ProduceError::UndecidedCommands))
+                if keeps_waiting(request, (topic, partition), records.as_deref()) =>
+            {
+                deadline = Instant::now() + LEADER_CHECK_INTERVAL;
+            }
+            Some(result) => return (time.latest, result),
+            None => {}
         }
     }
+}
+
+/// Returns whether a batch with commands waits for a transaction beyond its deadline. Without sequences, the later requests of its connection would be
+/// appended before its retry: a cancel would overtake its own record.
+fn keeps_waiting(
+    request: Request<'_>,
+    (topic, partition): (&Topic, &Partition),
+    records: Option<&[u8]>,
+) -> bool {
+    let header = records.and_then(|records| BatchHeader::parse(records).ok());
+    header.is_some_and(|header| !header.has_producer_id())
+        && (request.hung_up).is_some_and(|hung_up| !hung_up.is_cancelled())
+        && lookup::partition(request.broker, topic, partition.key.index, lookup::NO_EPOCH).is_ok()
 }
 
 /// Returns a partition that this node leads. Waits while a new one is being opened: if the batch were refused, the producer's next one
@@ -255,7 +285,9 @@ fn is_temporary(error: &ProduceError) -> bool {
         ProduceError::Records(refusal) => refusal.is_retriable(),
         ProduceError::Log(AppendError::SequenceGap { .. }) | ProduceError::Limit(_) => false,
         ProduceError::Log(error) => error_code::of_append(error).is_retriable(),
-        ProduceError::Undecided | ProduceError::TooManyIds => true,
+        ProduceError::Undecided | ProduceError::UndecidedCommands | ProduceError::TooManyIds => {
+            true
+        }
     }
 }
 
@@ -286,7 +318,7 @@ fn refused_by(partition: &Partition, index: i32, error: ProduceError) -> Outcome
             outcome.answer.error_message = Some(StrBytes::from_string(why));
             outcome
         }
-        ProduceError::Undecided => {
+        ProduceError::Undecided | ProduceError::UndecidedCommands => {
             let mut outcome = Outcome::error(index, Kafka::RequestTimedOut);
             outcome.answer.error_message = Some(StrBytes::from_static_str(
                 "an open transaction has one of the message ids or schedule keys; see chronosctl txn list",

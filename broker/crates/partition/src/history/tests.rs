@@ -192,6 +192,19 @@ async fn a_schedule_is_delivered_paused_resumed_missed_and_ended() {
 }
 
 #[tokio::test]
+async fn the_cancel_of_an_occurrence_that_would_be_skipped_is_a_cancel() {
+    let world = World::new();
+    let rule: [(_, &dyn ToString); 2] = [
+        ("chronos-repeat", &"@every 1m"),
+        ("chronos-repeat-missed", &"skip"),
+    ];
+    send(&world, keyed(&rule));
+    world.clock.set(TimestampMs(T0 + 600_000));
+    send(&world, cancel());
+    assert_eq!(of_key(&world), ["0 held for 60000", "600000 cancelled"]);
+}
+
+#[tokio::test]
 async fn the_records_of_a_transaction_are_undecided_until_its_marker() {
     for (command, marker, expected) in [
         (at(900), Commit, &["0 held for 900", "0 replaced"][..]),

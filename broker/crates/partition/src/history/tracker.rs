@@ -155,7 +155,9 @@ impl<'a> Tracker<'a> {
             _ => {}
         }
         let step = (old.due.0 <= time.0).then(|| schedule.on_due(before, time.0));
-        let step = step.filter(|step| step.delivered.is_none())?;
+        // The broker holds the next occurrence in the same unit. Without one, a producer has cancelled an overdue occurrence.
+        let step =
+            step.filter(|step| step.delivered.is_none() && (new.is_some() || step.next.is_none()))?;
         let missed = (step.missed > 0).then_some(EventKind::Missed(step.missed));
         let ended = step.next.is_none().then_some(EventKind::Ended);
         Some(missed.into_iter().chain(ended).collect())

@@ -2,7 +2,7 @@
 
 use std::{borrow::Cow, fmt::Write};
 
-use aws_lc_rs::digest::{SHA256, digest};
+use sha2::{Digest, Sha256};
 
 use crate::headers::ID_LEN_MAX;
 
@@ -96,7 +96,7 @@ pub fn schedule_key_of(record_key: &[u8]) -> Option<Cow<'_, [u8]>> {
         1..=ID_LEN_MAX => Some(record_key.into()),
         _ => {
             let mut key = String::from("sha256:");
-            for byte in digest(&SHA256, record_key).as_ref() {
+            for byte in Sha256::digest(record_key) {
                 let _infallible = write!(key, "{byte:02x}");
             }
             Some(key.into_bytes().into())

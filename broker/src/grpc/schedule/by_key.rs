@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use common::effect::Effect;
+use common::{effect::Effect, record_defaults::schedule_key_of};
 use data_plane::{Broker, api::error_code::Kafka};
 use futures::future::join_all;
 use kafka_compat::record_headers::{ChronosHeaders, ID_LEN_MAX};
@@ -260,8 +260,9 @@ async fn confirm(partitions: &[Arc<Partition>]) -> Result<(), Status> {
     confirmed.map_err(|error| held_status(&error))
 }
 
-/// Returns a schedule key as its topic stores it.
+/// Returns a schedule key as its topic stores it. A key that is too long is a record key that stands for one.
 pub(super) fn stored_key(broker: &Broker, topic: &str, key: &Bytes) -> Result<Bytes, Status> {
+    let key = &Bytes::from(schedule_key_of(key).unwrap_or_default().into_owned());
     check_key(key)?;
     let image = broker.metadata.image();
     let rules = image.topics.get(topic).map(|topic| topic.header_rules());

@@ -17,10 +17,7 @@ use clap::{
     Args,
     builder::{OsStringValueParser, PossibleValuesParser, TypedValueParser},
 };
-use common::{
-    header_values::{span_ms, time_ms},
-    partitioner::Partitioner,
-};
+use common::partitioner::Partitioner;
 use output::Format;
 use tokio::sync::mpsc;
 use uuid::Uuid;
@@ -34,7 +31,7 @@ use crate::{
         CANCEL, DELIVER_AFTER, DELIVER_AT, DELIVER_BY, DELIVER_SPREAD, MESSAGE_ID, REPEAT,
         SCHEDULE_KEY,
     },
-    time::{delay, fixed, now_ms, spoken},
+    time::{delay, fixed, now_ms},
 };
 
 pub(super) const PARTITIONER: &str = "chronos.schedule.partitioner";
@@ -111,21 +108,6 @@ pub(super) fn partitioner_parser() -> impl TypedValueParser<Value = Partitioner>
     })
 }
 
-/// Fails if a delay ends after the deadline. The node would ack such a record and drop it: it cannot tell a mistake from a slow producer.
-fn check_deadline(after: Option<&str>, deadline: Option<&str>, now_ms: i64) -> anyhow::Result<()> {
-    let delay_ms = after.and_then(|after| span_ms(after.as_bytes(), recurrence::duration_ms));
-    if let Some((delay_ms, deadline)) = delay_ms.zip(deadline.and_then(|at| time_ms(at.as_bytes())))
-    {
-        let too_early_ms = now_ms.saturating_add(delay_ms).saturating_sub(deadline);
-        ensure!(
-            too_early_ms <= 0,
-            "--deliver-by is {} before the record can be due, so it would never be delivered; set a later time, or a shorter --deliver-after",
-            spoken(too_early_ms)
-        );
-    }
-    Ok(())
-}
-
 /// Sends records that have the key and the headers of the options.
 struct Sender<'a> {
     producer: Producer,
@@ -139,11 +121,6 @@ pub(super) async fn run(
     format: Format,
     mut args: ProduceArgs,
 ) -> anyhow::Result<ExitCode> {
-    check_deadline(
-        args.deliver_after.as_deref(),
-        args.deliver_by.as_deref(),
-        now_ms(),
-    )?;
     let mut producer = Producer::open(bootstrap, &args.topic, args.partition).await?;
     let has_key_option = args.schedule_key.is_some();
     add_options_as_headers(&mut args);
@@ -341,16 +318,6 @@ fn last_header<'a>(args: &'a ProduceArgs, name: &str) -> Option<&'a [u8]> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_deadline_before_the_end_of_the_delay_is_refused() {
-        let (now_ms, in_30m) = (1_800_000_000_000, Some("1800001800000"));
-        let why = check_deadline(Some("1h"), in_30m, now_ms).unwrap_err();
-        assert!(why.to_string().contains("is 30m before"), "{why}");
-        for after in [Some("30m"), Some("500"), None] {
-            check_deadline(after, in_30m, now_ms).unwrap();
-        }
-    }
 
     #[test]
     fn headers_and_lines_are_bytes() {

@@ -23,8 +23,14 @@ from harness.node import Node
 from harness.waiting import WAIT_S, now_ms, wait_until
 
 LATER = {"chronos-deliver-after": "2h"}
+VALUE = "value", "value_base64"
 
 pytestmark = pytest.mark.slow
+
+
+def value_bytes(line: dict[str, str]) -> bytes:
+    """Returns the value of an exported record."""
+    return base64.b64decode(line["value_base64"]) if "value_base64" in line else line["value"].encode()
 
 
 def column(page: Page, card: str, number: int) -> list[str]:
@@ -107,6 +113,10 @@ def test_three_formats_are_read_searched_and_exported(scratch: Path, browser: Br
             lines, table = (page.request.get(f"export?topic=t&contains=pay&of={of}&as={kind}").text() for kind in ("jsonl", "csv"))
             assert [json.loads(line)["value"] for line in lines.splitlines()] == [*expected, "=pay()"]
             assert [row["value"] for row in csv.DictReader(io.StringIO(table))] == [*expected, "'=pay()"]
+        exported = {line["schedule_id"]: line for line in node.rows("schedule", "export", "-t", "t")}
+        for line in map(json.loads, lines.splitlines()):
+            exact = exported[line["schedule_id"]]
+            assert value_bytes(line) == value_bytes(exact) and line | dict.fromkeys(VALUE) == exact | dict.fromkeys(VALUE)
 
 
 def test_a_cancel_takes_only_the_records_of_its_review(node: Node, browser: Browser) -> None:

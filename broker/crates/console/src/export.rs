@@ -1,9 +1,12 @@
 //! Exports all records that a list selects, as JSON lines or CSV. A file is complete, or there is none.
 
 use axum::response::Response;
-use output::record::Content;
-use proto::time::millis;
-use serde_json::{Value, json};
+use output::{
+    record::{Content, base64},
+    timer_line::TimerLine,
+};
+use proto::{admin::v1 as pb, time::millis};
+use serde_json::{Map, Value, json};
 
 use crate::{
     Error, Result, Visit, browse, csv, decoding,
@@ -44,36 +47,30 @@ impl File {
         }
     }
 
+    /// Adds the fields of a record. If a schema decodes its key or its value, that text takes their place, beside their bytes.
     async fn add(
         &mut self,
         visit: &Visit,
-        (partition, number, time): (i32, i64, i64),
+        mut row: Map<String, Value>,
         mut record: impl decoding::Content,
     ) -> Result<()> {
+        let (key, value, _) = record.parts();
+        let stored = [key.clone(), value.clone()];
         // The bytes are exported instead.
         let _ = decoding::decode(visit, &mut record).await;
-        let (key, value, headers) = record.parts();
-        let content = Content::new(
-            key.as_deref(),
-            value.as_deref(),
-            headers
-                .iter()
-                .map(|header| (header.key.as_str(), header.value.as_deref())),
-        );
-        let place = self.columns.map(String::from).into_iter().zip([
-            json!(partition),
-            json!(number),
-            json!(utc(time)),
-        ]);
-        let row: Value = place
-            .chain(json!(content).as_object().cloned().unwrap_or_default())
-            .collect();
+        let (key, value, _) = record.parts();
+        for ((name, shown), stored) in [("key", key), ("value", value)].into_iter().zip(stored) {
+            if let Some((shown, stored)) = shown.take().zip(stored).filter(|(a, b)| a != b) {
+                row.insert(name.into(), String::from_utf8_lossy(&shown).into());
+                row.insert(format!("{name}_base64"), base64(&stored).into());
+            }
+        }
         self.text += &if self.is_csv {
             let cells =
                 self.columns
                     .iter()
                     .chain(&CONTENT_COLUMNS)
-                    .map(|name| match row.get(name) {
+                    .map(|name| match row.get(*name) {
                         None | Some(Value::Null) => String::new(),
                         // The partition, the number and the time are not a user's text.
                         Some(own) if self.columns.contains(name) => own.to_string(),
@@ -82,11 +79,11 @@ impl File {
                     });
             cells.collect::<Vec<_>>().join(",") + "\r\n"
         } else {
-            row.to_string() + "\n"
+            Value::Object(row).to_string() + "\n"
         };
         let too_large = || {
             Error::invalid(
-                "the export would have more than 16 MiB; select fewer records, or use chronosctl with -o json",
+                "the export would have more than 16 MiB; select fewer records, or use chronosctl schedule export or chronosctl replay stream",
             )
         };
         (self.text.len() <= BYTES_MAX)
@@ -95,11 +92,32 @@ impl File {
     }
 }
 
+fn fields(object: Value) -> Map<String, Value> {
+    match object {
+        Value::Object(fields) => fields,
+        _ => Map::new(),
+    }
+}
+
+fn stored_row(record: &pb::ReplayRecord) -> Map<String, Value> {
+    let time = utc(millis(record.time.as_ref()));
+    let mut row =
+        fields(json!({"partition": record.partition, "offset": record.offset, "time": time}));
+    let headers = record.headers.iter();
+    row.extend(fields(json!(Content::new(
+        record.key.as_deref(),
+        record.value.as_deref(),
+        headers.map(|header| (header.key.as_str(), header.value.as_deref())),
+    ))));
+    row
+}
+
 async fn held(visit: &Visit, is_csv: bool) -> Result<File> {
     let (mut file, filter) = (
         File::new(is_csv, ["partition", "schedule_id", "due"]),
         held_search::filter(visit)?,
     );
+    let topic = visit.topic(&filter.topic).await?;
     let has_all_times = held_search::times_of(&filter) == [None; 2];
     let mut search = HeldSearch::new(visit, &filter, String::new(), has_all_times).await?;
     while search.next.is_some() {
@@ -109,16 +127,8 @@ async fn held(visit: &Visit, is_csv: bool) -> Result<File> {
                 record =
                     held_search::get(visit, &filter.topic, held_search::position(&record)).await?;
             }
-            file.add(
-                visit,
-                (
-                    record.partition,
-                    record.schedule_id,
-                    millis(record.deliver_time.as_ref()),
-                ),
-                record,
-            )
-            .await?;
+            let line = fields(json!(TimerLine::new(&record, &topic)));
+            file.add(visit, line, record).await?;
         }
         decoding::check_complete(search.problem.as_deref())?;
     }
@@ -151,16 +161,7 @@ async fn stored(visit: &Visit, is_csv: bool) -> Result<File> {
             decoding::matching(visit, visit.matcher()?, response.records).await?;
         decoding::check_complete(problem.as_deref())?;
         for record in records {
-            file.add(
-                visit,
-                (
-                    record.partition,
-                    record.offset,
-                    millis(record.time.as_ref()),
-                ),
-                record,
-            )
-            .await?;
+            file.add(visit, stored_row(&record), record).await?;
         }
     }
     Ok(file)

@@ -8,6 +8,8 @@ use jiff::{
 use maud::{Markup, html};
 use output::time::{When, spoken};
 
+pub(crate) use output::timer_line::utc;
+
 use crate::{Error, Params, Result};
 
 pub(crate) const ZONE_COOKIE: &str = "chronos-zone";
@@ -135,11 +137,6 @@ impl Times {
             "clocks in {zone} skip or repeat '{text}'; add an offset: {before} or {after}"
         ))
     }
-}
-
-/// Returns a time in RFC 3339.
-pub(crate) fn utc(ms: i64) -> String {
-    Timestamp::from_millisecond(ms).map_or_else(|_| ms.to_string(), |at| at.to_string())
 }
 
 #[cfg(test)]

@@ -48,10 +48,10 @@ pub(crate) fn damaged() -> Error {
 }
 
 /// Takes one step, and returns the rows of the page so far. Topics that the user may not read are left out.
-pub(crate) async fn step<'a, T: Searched>(
-    visit: &'a Visit,
+pub(crate) async fn step<T: Searched>(
+    visit: &Visit,
     mut topics: Vec<String>,
-) -> Result<(Vec<T>, Step<'a>)> {
+) -> Result<(Vec<T>, Step<'_>)> {
     let (is_one_topic, mut problem) = (visit.params.has("topic"), None);
     let may_read = |topic: &String| {
         visit

@@ -83,6 +83,21 @@ def test_a_second_import_doubles_revives_and_replaces_nothing_on_the_next_leader
     assert [record.value() for record in records(cluster, name)] == [b"overdue"]
 
 
+def test_a_timer_is_known_in_each_partition_and_can_be_imported_as_new(cluster: Cluster, name: str, scratch: Path) -> None:
+    create_topic(cluster.bootstrap, name, 4)
+    offsets(cluster.bootstrap, name, *((key, {KEY: key, AFTER: "1h"}) for key in "abcd"))
+    lines = [{"schedule_key": key, "due": now_ms() + HOUR_MS} for key in "abcdefghijkl"]
+
+    def imported(*options: str) -> tuple[int, int, int]:
+        (counts,) = rows(cluster, "schedule", "import", "-t", name, "-f", write(scratch / "file", *lines), *options)
+        return counts["copied"], counts["key_changed"], counts["duplicate"]
+
+    assert imported() == (8, 4, 0)
+    rows(cluster, "schedule", "cancel", "-t", name, "--all")
+    assert imported("--partitioner", "librdkafka") == (0, 0, 12)
+    assert [imported("--as-new", "second") for _ in range(2)] == [(12, 0, 0), (0, 0, 12)]
+
+
 def test_apply_keeps_pauses_and_ends_and_prunes_only_schedules_with_its_prefix(cluster: Cluster, name: str, scratch: Path) -> None:
     create_topic(cluster.bootstrap, name, 3)
     lines = [{"schedule_key": f"git/{key}", "repeat": "@every 1d", "count": 1, "jitter": "1m", "headers": {"a": "b"}} for key in ("ended", "paused", "same", "removed")]

@@ -394,7 +394,7 @@ impl Copies {
     pub(super) fn warn_of_skipped(&self) {
         if self.counts.duplicate > 0 {
             output::warn(
-                "duplicates are skipped: the topic has had their message ids, probably from an earlier import",
+                "duplicates are skipped: the topic has had their message ids, probably from an earlier import; if you have cancelled them to import them again, add --as-new LABEL",
             );
         }
         if self.counts.key_changed > 0 {

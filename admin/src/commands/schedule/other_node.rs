@@ -10,7 +10,7 @@ use proto::admin::v1::{
     self as pb, dedup_service_client::DedupServiceClient, topic_service_client::TopicServiceClient,
 };
 
-use super::{client::Client, place};
+use super::{client::Client, place, retry::call_retried};
 use crate::{
     address::{self, ADMIN_PORT},
     contexts::Node,
@@ -28,6 +28,37 @@ pub(in crate::commands) const WITHOUT_IDS: [(&str, &str); 2] = [
 pub(super) fn keeps_ids(topic: &pb::Topic) -> bool {
     let mut settings = topic.settings.iter();
     !settings.any(|setting| WITHOUT_IDS.contains(&(&setting.name, setting.value().trim())))
+}
+
+/// Returns those of up to 10,000 message ids that are taken in a partition, each with the offset or the schedule id of its record.
+pub(super) async fn owners_of(
+    channel: &grpc::Channel,
+    (topic, partition): (&pb::Topic, i32),
+    ids: impl Iterator<Item = &[u8]>,
+) -> anyhow::Result<HashMap<Bytes, i64>> {
+    let message_ids: Vec<_> = ids
+        .filter(|id| (1..=ID_LEN_MAX).contains(&id.len()))
+        .map(Bytes::copy_from_slice)
+        .collect();
+    if message_ids.is_empty() || !keeps_ids(topic) {
+        return Ok(HashMap::new());
+    }
+    let request = pb::CheckMessageIdsRequest {
+        topic: topic.name.clone(),
+        partition,
+        message_ids,
+    };
+    let found = call_retried!(
+        DedupServiceClient::new(channel.clone()),
+        check_message_ids,
+        request
+    )
+    .await?;
+    let uses = found.uses.into_iter();
+    let taken = uses.filter(|found| found.state() == pb::MessageIdState::Taken);
+    Ok(taken
+        .filter_map(|found| Some((found.message_id, found.offset?)))
+        .collect())
 }
 
 /// A topic on another node.
@@ -91,32 +122,13 @@ impl OtherNode {
         keeps_ids(&self.topic)
     }
 
-    /// Returns those of up to 10,000 message ids that are taken in a partition, each with the offset or the schedule id of its record.
+    /// Calls [`owners_of`] for a partition of the topic.
     pub(in crate::commands) async fn owners_of(
         &self,
         partition: i32,
         ids: impl Iterator<Item = &[u8]>,
     ) -> anyhow::Result<HashMap<Bytes, i64>> {
-        let message_ids: Vec<_> = ids
-            .filter(|id| (1..=ID_LEN_MAX).contains(&id.len()))
-            .map(Bytes::copy_from_slice)
-            .collect();
-        if message_ids.is_empty() || !self.keeps_ids() {
-            return Ok(HashMap::new());
-        }
-        let request = pb::CheckMessageIdsRequest {
-            topic: self.topic.name.clone(),
-            partition,
-            message_ids,
-        };
-        let found = DedupServiceClient::new(self.channel.clone())
-            .check_message_ids(request)
-            .await;
-        let uses = found.map_err(grpc::to_error)?.into_inner().uses.into_iter();
-        let taken = uses.filter(|found| found.state() == pb::MessageIdState::Taken);
-        Ok(taken
-            .filter_map(|found| Some((found.message_id, found.offset?)))
-            .collect())
+        owners_of(&self.channel, (&self.topic, partition), ids).await
     }
 
     /// Returns the schedule ids of the held records of a partition.

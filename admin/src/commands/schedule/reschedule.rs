@@ -73,13 +73,8 @@ pub(super) async fn run(
     };
     let answer = client.reschedule_scheduled_message(request).await;
     let answer = answer.map_err(grpc::to_error)?.into_inner();
-    moved(
-        client,
-        format,
-        (answer.name, chosen.name),
-        answer.deliver_time,
-    )
-    .await
+    let name = known_name(chosen.name, answer.name);
+    moved(client, format, name, answer.deliver_time).await
 }
 
 pub(super) async fn fire(
@@ -98,25 +93,25 @@ pub(super) async fn fire(
     };
     let answer = client.deliver_scheduled_message_now(request).await;
     let answer = answer.map_err(grpc::to_error)?.into_inner();
-    moved(
-        client,
-        format,
-        (answer.name, chosen.name),
-        answer.deliver_time,
-    )
-    .await
+    let name = known_name(chosen.name, answer.name);
+    moved(client, format, name, answer.deliver_time).await
 }
 
-/// Prints the result. A node of release 0.3.0 returns no name, but it takes no key either.
+/// Returns the name of the record. A node of release 0.3.0 returns none, but it takes no key either.
+fn known_name(sent: String, returned: String) -> String {
+    if sent.is_empty() { returned } else { sent }
+}
+
+/// Prints the result.
 async fn moved(
     mut client: Client,
     format: Format,
-    (returned, sent): (String, String),
+    name: String,
     to: Option<prost_types::Timestamp>,
 ) -> anyhow::Result<ExitCode> {
     let due = millis(to.as_ref());
     let row = Moved {
-        name: if sent.is_empty() { returned } else { sent },
+        name,
         due: output::local_time(due),
         due_in: relative(due),
     };

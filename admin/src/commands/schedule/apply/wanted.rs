@@ -40,6 +40,18 @@ pub(super) enum Action {
 pub(super) struct Wanted {
     pub(super) line: i64,
     pub(super) upsert: pb::UpsertScheduleRequest,
+    progress: Progress,
+}
+
+/// The state that a schedule had when it was exported.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Progress {
+    /// A new schedule with its rule does the same.
+    None,
+    /// A new schedule would deliver more: this one was paused, had used a part of its count, or counted its start from its arrival.
+    Some,
+    /// It had ended, and has lost its value.
+    Ended,
 }
 
 /// The decision about a schedule.
@@ -65,10 +77,22 @@ impl Wanted {
             return Err("a deadline is for one-time records; a schedule has until".into());
         }
         let (schedule_key, recurrence) = (Bytes::copy_from_slice(key), recurrence(&timer)?);
+        let has_used_count = record.delivered > Some(0) && recurrence.count > 0;
+        let progress = if timer.has_state() && record.deliver_time.is_none() {
+            Progress::Ended
+        } else if record.paused == Some(true)
+            || has_used_count
+            || timer.header(DELIVER_AFTER).is_some()
+        {
+            Progress::Some
+        } else {
+            Progress::None
+        };
         let is_exported = timer.origin.schedule_id.is_some();
         let record = timer.record;
         Ok(Self {
             line: record.line,
+            progress,
             upsert: pb::UpsertScheduleRequest {
                 topic: topic.to_owned(),
                 schedule_key,
@@ -111,7 +135,13 @@ impl Wanted {
         let wanted = times(upsert.recurrence.as_ref());
         let active: Vec<_> = stored.iter().filter(|held| !held.ended).collect();
         let (action, needs_upsert, changes) = match (active.as_slice(), stored.first()) {
+            _ if self.progress == Progress::Ended => {
+                let action = if active.is_empty() { Action::Ended } else { Action::Unchanged };
+                (action, false, Vec::new())
+            }
             ([], None) if is_over => (Action::Ended, false, Vec::new()),
+            ([], None) if self.progress == Progress::Some => return Err("the exported schedule has a pause, a count or a delay, which a new one would lose; create it with chronosctl schedule import".into()),
+            ([held], _) if held.recurrence.is_none() => return Err("the key holds a one-time record; cancel it first".into()),
             ([], None) => (Action::Created, true, difference(&times(None), &wanted)),
             // The same upsert lets the topic remember the end for longer. Another one could start the schedule again.
             ([], Some(ended)) => {
@@ -240,9 +270,6 @@ fn changes(
     let record = held.message.clone().unwrap_or_default();
     let (old, new) = (held.recurrence.as_ref(), upsert.recurrence.as_ref());
     let mut changes = difference(&times(old), &times(new));
-    if old.is_none() {
-        changes.insert(0, "replaces a one-time record".to_owned());
-    }
     let shown = |bytes: &Option<Bytes>| bytes.as_deref().map_or("null".to_owned(), text);
     if upsert.key.is_some() && upsert.key != record.key {
         if partition_count > 1 && record.key.is_some() {
@@ -289,7 +316,10 @@ mod tests {
     }
 
     /// Plans `@daily` for a key with this rule, and whether it has ended.
-    fn planned(stored: &[(&str, bool)]) -> Result<(Action, bool, String), String> {
+    fn planned(
+        progress: Progress,
+        stored: &[(&str, bool)],
+    ) -> Result<(Action, bool, String), String> {
         let held = |(text, ended): &(&str, bool)| pb::Schedule {
             recurrence: rule(text).map(|times| pb::Recurrence {
                 missed: "latest".into(),
@@ -303,7 +333,12 @@ mod tests {
             ..Default::default()
         };
         let stored: Vec<_> = stored.iter().map(held).collect();
-        let plan = Wanted { line: 1, upsert }.plan(&stored, false, 3)?;
+        let wanted = Wanted {
+            line: 1,
+            upsert,
+            progress,
+        };
+        let plan = wanted.plan(&stored, false, 3)?;
         Ok((plan.action, plan.needs_upsert, plan.changes.join(", ")))
     }
 
@@ -321,21 +356,33 @@ mod tests {
                 "",
             ),
             (&[("@hourly", false)], Action::Changed, true, other),
-            (
-                &[("", false)],
-                Action::Changed,
-                true,
-                "replaces a one-time record, repeat '@daily'",
-            ),
             (&[("@daily", true)], Action::Ended, true, ""),
             (&[("@hourly", true)], Action::Ended, false, &not_applied),
         ] {
             assert_eq!(
-                planned(stored),
+                planned(Progress::None, stored),
                 Ok((action, needs_upsert, changes.to_owned()))
             );
         }
-        let twice = planned(&[("@daily", false); 2]).unwrap_err();
-        assert!(twice.contains("several partitions"), "{twice}");
+    }
+
+    #[test]
+    fn nothing_is_created_that_would_deliver_more_than_its_line() {
+        for (progress, stored, expected) in [
+            (
+                Progress::None,
+                &[("@daily", false); 2][..],
+                "several partitions",
+            ),
+            (Progress::None, &[("", false)], "a one-time record"),
+            (Progress::Some, &[], "schedule import"),
+        ] {
+            let why = planned(progress, stored).unwrap_err();
+            assert!(why.contains(expected), "{why}");
+        }
+        for stored in [&[][..], &[("@hourly", false)], &[("@daily", true)]] {
+            let (_, needs_upsert, _) = planned(Progress::Ended, stored).unwrap();
+            assert!(!needs_upsert);
+        }
     }
 }

@@ -19,6 +19,8 @@ const NO_HEADER: &str = "it has neither JSON lines, nor a CSV header with the co
 /// The header of a file.
 pub(super) struct Table {
     separator: char,
+    /// Whether the header has a space after each separator. Then the rows have it, too.
+    is_spaced: bool,
     /// A column without a name must be empty.
     columns: Vec<Option<Name>>,
 }
@@ -32,25 +34,31 @@ impl Table {
                 Ok(Name::Field(Field::Due | Field::Repeat))
             )
         };
+        let mut title = Vec::new();
         for _ in 0..HEADER_WITHIN {
             let Some(Line { number, content }) = lines.next()? else {
                 break;
             };
             let text = content.unwrap_or_default();
             for separator in SEPARATORS {
-                let mut row = Row::new(separator);
+                let mut row = Row::new(separator, true);
                 if row.add(&text) == Ok(true) && row.cells.iter().any(is_time) {
-                    let table = Self::with_columns(separator, &row.cells);
+                    check_title(&title, separator, |index| {
+                        row.cells.get(index).is_some_and(is_time)
+                    })?;
+                    let table = Self::with_columns(separator, &text, &row.cells);
                     return table.map_err(|why| anyhow!("line {number}: {why}"));
                 }
             }
+            title.push(text);
         }
         bail!(NO_HEADER)
     }
 
-    fn with_columns(separator: char, names: &[String]) -> anyhow::Result<Self> {
+    fn with_columns(separator: char, line: &str, names: &[String]) -> anyhow::Result<Self> {
+        let is_spaced = line.contains(&format!("{separator} "));
         ensure!(
-            separator != '|' || !names.iter().any(|name| name.starts_with(' ')),
+            separator != '|' || !is_spaced,
             "this is a table for people; run psql with --csv"
         );
         let mut columns = Vec::new();
@@ -67,14 +75,18 @@ impl Table {
             }
             columns.push(name);
         }
-        Ok(Self { separator, columns })
+        Ok(Self {
+            separator,
+            is_spaced,
+            columns,
+        })
     }
 
     /// Returns the next row that is not empty.
     pub(super) fn next(&self, lines: &mut Lines) -> io::Result<Option<Line<Fields>>> {
         let is_empty = |cells: &Vec<String>| cells.iter().all(|cell| cell.trim().is_empty());
         loop {
-            match Row::new(self.separator).read(lines)? {
+            match Row::new(self.separator, self.is_spaced).read(lines)? {
                 Some(row) if row.content.as_ref().is_ok_and(is_empty) => {}
                 row => return Ok(row.map(|row| row.and_then(|cells| self.fields(cells)))),
             }
@@ -112,6 +124,25 @@ impl Table {
     }
 }
 
+/// Fails if a line above the header has a time or a rule in its column. A sheet that is sorted with its header has such lines.
+fn check_title(
+    title: &[String],
+    separator: char,
+    is_time_column: impl Fn(usize) -> bool,
+) -> anyhow::Result<()> {
+    let is_time = |cell: &str| cell.starts_with(|c: char| c.is_ascii_digit() || "*@".contains(c));
+    for (number, text) in (1..).zip(title) {
+        let mut row = Row::new(separator, true);
+        let _ = row.add(text);
+        let mut cells = row.cells.iter().enumerate();
+        ensure!(
+            !cells.any(|(index, cell)| is_time_column(index) && is_time(cell)),
+            "line {number} looks like a timer, and is above the header; move the header to the top"
+        );
+    }
+    Ok(())
+}
+
 /// Refuses an identifier that was probably changed by mistake. No cancel would find its timer.
 fn check_identifier(text: &str) -> Result<(), &'static str> {
     if text.trim() != text {
@@ -139,15 +170,18 @@ enum Position {
 /// A row that is being read. A cell in quotation marks can have several lines.
 struct Row {
     separator: char,
+    /// Whether spaces before a cell are skipped.
+    is_spaced: bool,
     cells: Vec<String>,
     cell: String,
     position: Position,
 }
 
 impl Row {
-    fn new(separator: char) -> Self {
+    fn new(separator: char, is_spaced: bool) -> Self {
         Self {
             separator,
+            is_spaced,
             cells: Vec::new(),
             cell: String::new(),
             position: Position::Start,
@@ -180,6 +214,7 @@ impl Row {
         let (text, line_end) = line.split_at(line.trim_end_matches(['\r', '\n']).len());
         for c in text.chars() {
             self.position = match (self.position, c) {
+                (Position::Start, ' ') if self.is_spaced => Position::Start,
                 (Position::Start, '"') => Position::Quoted,
                 (Position::Quoted, '"') => Position::AfterQuote,
                 (Position::Quoted, _) | (Position::AfterQuote, '"') => {

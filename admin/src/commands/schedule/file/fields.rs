@@ -68,7 +68,7 @@ impl Name {
                 name.parse().map(Self::Field).map_err(|_| {
                     let (name, all) = (shortened(text), Field::VARIANTS.join(", "));
                     format!(
-                        "the field '{name}' is not known; allowed names: {all}, {HEADER_PREFIX}NAME"
+                        "the field '{name}' is not known; remove or rename it; allowed names: {all}, {HEADER_PREFIX}NAME"
                     )
                 })
             }

@@ -39,6 +39,7 @@ fn each_way_to_save_a_file_gives_the_same_timers() {
     for file in [
         format!("\u{feff}{}", CLEAN.replace('\n', "\r\n")),
         CLEAN.replace('\n', "\r"),
+        CLEAN.replace(',', ", ").replace("a, ", "a,"),
         format!("Reminders of January,,\n\n{CLEAN},,\n\n"),
         "sep=;\nSchedule Key;Due;Value;\nann;2027-01-15 09:00;\"a,\"\"b\"\"\";\nbob;2027/01/15 9:00:00;Zoë;".into(),
         "value\tdue\tschedule-key\na,\"b\"\t2027-01-15 08:00:00+00\tann\nZoë\t2027-01-15 08:00:00 UTC\tbob\n".into(),
@@ -91,6 +92,14 @@ fn a_mistake_is_named_with_its_line() {
             "due,value,Value\n".into(),
             "the column value is there twice",
         ),
+        (
+            format!("al,1800000000000,a\n{CLEAN}").into(),
+            "line 1 looks like a timer",
+        ),
+        (
+            "due,header.chronos-deliver-after\n1800000000000,1h".into(),
+            "2: the header",
+        ),
         ("ann,1800000000000,a\n".into(), "nor a CSV header"),
         (" due | value\n-----+------\n".into(), "run psql with --csv"),
         ("partition,schedule_id,due\n".into(), "the console's CSV"),
@@ -128,6 +137,7 @@ fn a_time_that_could_mean_two_instants_is_refused() {
         ("2027-03-28 02:30", "does not exist"),
         ("2027-10-31 02:30", "occurs twice"),
         ("1800000000", "append 000"),
+        ("202701310900", "too few digits"),
         ("1800000000000000", "microseconds"),
         ("1.8E+12", "spreadsheet"),
         ("+1h", "counts from now"),

@@ -13,8 +13,9 @@ use super::{
 };
 use crate::{
     record_headers::{
-        DELIVER_AT, DELIVER_BY, MESSAGE_ID, REPEAT, REPEAT_COUNT, REPEAT_JITTER, REPEAT_MISSED,
-        REPEAT_STATE, REPEAT_UNTIL, REPEAT_ZONE, SCHEDULE_KEY, SET_ASIDE,
+        DELIVER_AFTER, DELIVER_AT, DELIVER_BY, DELIVER_SPREAD, MESSAGE_ID, REPEAT, REPEAT_COUNT,
+        REPEAT_JITTER, REPEAT_MISSED, REPEAT_STATE, REPEAT_UNTIL, REPEAT_ZONE, SCHEDULE_KEY,
+        SET_ASIDE,
     },
     time::{millis, timestamp},
 };
@@ -93,6 +94,15 @@ impl Timer {
         };
         if fields.parse(Field::Ended, flag)? == Some(true) && !timer.has_state() {
             return Err("only an exported schedule can be ended; leave the line out".to_owned());
+        }
+        // In an export, these headers have acted, and the due time has the result.
+        let mut relative = [DELIVER_AFTER, DELIVER_SPREAD].into_iter();
+        if let Some(name) = relative.find(|name| timer.header(name).is_some())
+            && timer.origin.schedule_id.is_none()
+        {
+            return Err(format!(
+                "the header {name} does not act in a file; set due or start"
+            ));
         }
         if timer.has_state() {
             timer.set_zone(own_zone.as_ref());
@@ -213,7 +223,7 @@ fn content(fields: &Fields, text: Field, bytes: Field) -> Result<Option<Bytes>, 
     Ok(fields.parse(bytes, base64)?.or_else(text))
 }
 
-/// Decodes base64. PostgreSQL breaks it into lines.
+/// Decodes base64. A database can break it into lines.
 fn base64(text: &str) -> Result<Bytes, String> {
     let joined: String = text.split_whitespace().collect();
     let bytes = STANDARD.decode(joined).map_err(|_| "is not base64")?;

@@ -1,6 +1,6 @@
 //! Reads the times of a file. A time that could mean two instants is refused.
 
-use common::header_values::{self, MILLIS_MIN};
+use common::header_values;
 use jiff::{
     civil::{Date, DateTime},
     tz::{AmbiguousOffset, TimeZone, TimeZoneDatabase},
@@ -8,6 +8,8 @@ use jiff::{
 
 use crate::time::When;
 
+/// The smallest number with 13 digits, in September 2001. A shorter one is in seconds, or a date such as 202701310900.
+const MILLIS_MIN: i64 = 1_000_000_000_000;
 const FORMS: &str = "write 2027-01-31 09:00, 2027-01-31T09:00:00Z, or epoch milliseconds";
 
 /// A time zone, and its name.
@@ -51,9 +53,10 @@ pub(super) fn parse(text: &str, zone: Option<&Zone>) -> Result<i64, String> {
     if let Ok(number) = text.parse::<u64>() {
         return match text.parse() {
             Ok(When::At(ms @ MILLIS_MIN..)) => Ok(ms),
-            _ if number < MILLIS_MIN.unsigned_abs() => {
-                Err("is not in milliseconds; if it is in seconds, append 000".to_owned())
-            }
+            _ if number < MILLIS_MIN.unsigned_abs() => Err(
+                "has too few digits for epoch milliseconds; if it is in seconds, append 000"
+                    .to_owned(),
+            ),
             _ => Err("is not in milliseconds; is it in microseconds or nanoseconds?".to_owned()),
         };
     }

@@ -1,6 +1,6 @@
 //! Refuses a schedule key that a file has twice, and gives each timer a message id that is the same in each run.
 
-use std::collections::{HashMap, hash_map::Entry};
+use std::collections::HashMap;
 
 use bytes::Bytes;
 use prost::Message;
@@ -16,6 +16,8 @@ use crate::{
 /// What the earlier lines of a file have used.
 #[derive(Default)]
 pub(super) struct Identities {
+    /// The text of `--as-new`, which all message ids then depend on.
+    label: Option<String>,
     /// The line of each schedule key.
     keys: HashMap<Digest, i64>,
     /// The line of each message id that the file has.
@@ -24,39 +26,50 @@ pub(super) struct Identities {
     contents: HashMap<Digest, u32>,
 }
 
+/// Notes the line of a key or an id. Returns the earlier line that has it, too.
+fn earlier_line(lines: &mut HashMap<Digest, i64>, name: Digest, line: i64) -> Option<i64> {
+    Some(*lines.entry(name).or_insert(line)).filter(|first| *first != line)
+}
+
 impl Identities {
-    /// Notes a timer, and sets its message id. A key can be in several partitions if the file names them.
+    pub(super) fn new(label: Option<String>) -> Self {
+        Self {
+            label,
+            ..Self::default()
+        }
+    }
+
+    /// Notes a timer, and gives it a message id that no other line has. A key can be in several partitions if the file names them.
     pub(super) fn add(&mut self, timer: &mut Timer, partition: Option<i32>) -> Result<(), String> {
         let line = timer.record.line;
-        let first_line = |lines: &mut HashMap<_, _>, name: &[u8]| match lines
-            .entry(Digest::of(partition.map_or(-1, i64::from), name))
-        {
-            Entry::Occupied(first) => Some(*first.get()),
-            Entry::Vacant(free) => {
-                free.insert(line);
-                None
-            }
-        };
         let key = timer.header(SCHEDULE_KEY);
-        if let Some(first) = key.and_then(|key| first_line(&mut self.keys, key)) {
+        let key = key.map(|key| Digest::of(partition.map_or(-1, i64::from), key));
+        if let Some(first) = key.and_then(|key| earlier_line(&mut self.keys, key, line)) {
             return Err(format!(
                 "line {first} has the same schedule key, and a key holds only one timer; remove one line"
             ));
         }
         if let Some(own) = timer.header(MESSAGE_ID) {
-            let Some(first) = first_line(&mut self.ids, own) else {
-                return Ok(());
-            };
-            // A topic can hold two records with one id, if the second has come after the window.
-            if timer.origin.schedule_id.is_none() {
-                return Err(format!(
-                    "line {first} has the same message id; remove one line"
-                ));
+            match earlier_line(&mut self.ids, Digest::of(0, own), line) {
+                None if self.label.is_none() => return Ok(()),
+                // A topic can hold two records with one id: in two partitions, or a window apart.
+                Some(first) if timer.origin.schedule_id.is_none() => {
+                    return Err(format!(
+                        "line {first} has the same message id; remove one line"
+                    ));
+                }
+                _ => {}
             }
             let own = Bytes::copy_from_slice(own);
             set_header(&mut timer.record.headers, COPIED_ID, own);
         }
-        let id = self.new_id(timer);
+        let mut id = self.new_id(timer);
+        if let Some(label) = &self.label {
+            id = format!(
+                "import/{}",
+                Digest::of(0, format!("{label}/{id}").as_bytes())
+            );
+        }
         set_header(&mut timer.record.headers, MESSAGE_ID, id);
         Ok(())
     }

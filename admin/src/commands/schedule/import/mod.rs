@@ -1,15 +1,16 @@
 //! `chronosctl schedule import`: holds the timers of a file.
 //!
 //! The file is read into a [`Spool`]. The nodes then check all records in a dry run, and get them again if no line is bad. [`identities`] gives each
-//! record a message id, so that a second run holds nothing twice. [`placement`] chooses the partitions.
+//! record a message id, so that a second run holds nothing twice. [`placement`] chooses the partitions, unless a timer is [`known`] in one.
 
 mod identities;
+mod known;
 mod placement;
 
 use std::{collections::BTreeMap, process::ExitCode};
 
 use anyhow::{Context, ensure};
-use clap::Args;
+use clap::{Args, builder::NonEmptyStringValueParser};
 use common::partitioner::Partitioner;
 use output::Format;
 use prost::Message;
@@ -47,6 +48,9 @@ pub struct ImportArgs {
     /// The treatment of records whose time has passed [default: leave them out, and fail]
     #[arg(long, value_name = "ACTION")]
     overdue: Option<Overdue>,
+    /// Hold also the timers that an earlier import has had, for example after you have cancelled a wrong one; a repetition needs the same label
+    #[arg(long, value_name = "LABEL", value_parser = NonEmptyStringValueParser::new())]
+    as_new: Option<String>,
     /// Check and count the records, and hold nothing
     #[arg(long)]
     dry_run: bool,
@@ -81,11 +85,13 @@ pub(super) async fn run(
         topic.name
     );
     let filter = pb::ScheduleFilter {
-        topic: args.topic,
+        topic: topic.name.clone(),
         ..pb::ScheduleFilter::default()
     };
     let new_copies = || Copies::new(channel.clone(), filter.clone(), args.overdue);
-    let (mut import, mut bad) = Import::read(&args.file, topic, args.partitioner)?;
+    let (mut import, mut bad) = Import::read(&args, topic)?;
+    let found = import.follow_known(channel).await;
+    found.context("nothing is imported")?;
     let mut checked = new_copies();
     checked.is_dry_run = true;
     let check = import.send(&mut checked, &mut bad).await;
@@ -104,20 +110,16 @@ pub(super) async fn run(
 }
 
 impl Import {
-    fn read(
-        file: &FileArgs,
-        topic: pb::Topic,
-        partitioner: Option<Partitioner>,
-    ) -> anyhow::Result<(Self, BadLines)> {
+    fn read(args: &ImportArgs, topic: pb::Topic) -> anyhow::Result<(Self, BadLines)> {
         let mut import = Self {
-            placement: Placement::new(&topic, partitioner)?,
+            placement: Placement::new(&topic, args.partitioner)?,
             topic,
             spool: Spool::create()?,
             records: Vec::new(),
             source_end: 0,
         };
-        let mut identities = Identities::default();
-        let bad = file.read(|mut timer| {
+        let mut identities = Identities::new(args.as_new.clone());
+        let bad = args.file.read(|mut timer| {
             ensure!(
                 timer.origin.topic_id.as_ref() != Some(&import.topic.topic_id),
                 "the file is an export of this very topic, which still holds its records, or has delivered or cancelled them; chronosctl schedule copy undoes cancels"
@@ -193,7 +195,7 @@ impl Import {
     fn warn_of_changes(&self) {
         if self.source_end > 0 {
             output::warn(
-                "the records get new schedule ids, and the old ones cancel nothing; schedule keys stay",
+                "the records get new schedule ids, so do not cancel by the old ones any more; schedule keys stay",
             );
         }
         if let Some(text) = self.placement.warning() {

@@ -15,7 +15,7 @@ const PARTITION_CHECK: &str = "chronos.schedule.partition.check";
 /// The way in which a timer is placed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Choice {
-    /// The file names the partition.
+    /// The file names the partition, or this partition knows the timer.
     Named(i32),
     /// The topic requires Java's partitioner for this timer.
     Java,

@@ -44,16 +44,29 @@ pub struct ImportRules<'a> {
     pub latest_due: i64,
 }
 
+/// What a record of a file is.
+enum Kind {
+    OneTime,
+    /// A schedule, with the occurrence to hold.
+    Schedule(Held),
+    /// A new schedule whose last time has passed.
+    Over,
+}
+
 impl Imported {
-    /// Returns the record to hold, or why the topic does not accept it.
-    pub(super) fn into_held(mut self, rules: ImportRules<'_>) -> Result<HeldRecord, String> {
+    /// Returns the record to hold, or why the topic does not accept it; `None` for a new schedule whose last time has passed.
+    pub(super) fn into_held(
+        mut self,
+        rules: ImportRules<'_>,
+    ) -> Result<Option<HeldRecord>, String> {
         for (name, value) in &mut self.record.headers {
             if let Some(key) = value.as_mut().filter(|_| name == SCHEDULE_KEY) {
                 *key = Bytes::copy_from_slice(rules.headers.schedule_key(key));
             }
         }
-        let due = match self.occurrence(rules).map_err(|why| why.to_string())? {
-            Some(occurrence) => {
+        let due = match self.kind(rules).map_err(|why| why.to_string())? {
+            Kind::Over => return Ok(None),
+            Kind::Schedule(occurrence) => {
                 let state = occurrence.state.to_string();
                 let stored = self.record.last_header(REPEAT_STATE);
                 if stored.and_then(Option::as_deref) != Some(state.as_bytes()) {
@@ -61,7 +74,7 @@ impl Imported {
                 }
                 DueTime(occurrence.due)
             }
-            None => self.due.ok_or("the record has no delivery time")?,
+            Kind::OneTime => self.due.ok_or("the record has no delivery time")?,
         };
         let held = HeldRecord {
             id: ScheduleId(self.line),
@@ -69,11 +82,11 @@ impl Imported {
             created: self.created,
             record: self.record,
         };
-        record::check(&held, rules.config, rules.latest_due).map(|()| held)
+        record::check(&held, rules.config, rules.latest_due).map(|()| Some(held))
     }
 
-    /// Checks the headers. Returns the occurrence to hold; `None` for a one-time record.
-    fn occurrence(&self, rules: ImportRules<'_>) -> Result<Option<Held>, HeaderRefused> {
+    /// Checks the headers, and plans a schedule.
+    fn kind(&self, rules: ImportRules<'_>) -> Result<Kind, HeaderRefused> {
         let refused = |why: &str| HeaderRefused::Malformed(why.to_owned());
         let headers = ChronosHeaders::of(&self.record.headers);
         let (zones, now) = (&rules.config.zones, rules.now.0);
@@ -92,17 +105,19 @@ impl Imported {
             None => {
                 headers.check_names()?;
                 if !headers.repeats() {
-                    return Ok(None);
+                    return Ok(Kind::OneTime);
                 }
                 let schedule = headers.schedule(zones)?;
                 let first = first_occurrence(&schedule, now + AHEAD_MS, now)?;
                 if schedule.has_ended(first.state) {
-                    return Err(refused("the schedule has no occurrence from now on"));
+                    return Ok(Kind::Over);
                 }
                 (schedule, first)
             }
         };
-        Ok(Some(self.with_pause_and_count(&schedule, held, now)))
+        Ok(Kind::Schedule(
+            self.with_pause_and_count(&schedule, held, now),
+        ))
     }
 
     /// Applies the file's pause and count. An ended schedule is due now: the fire loop delivers nothing, and remembers the end.

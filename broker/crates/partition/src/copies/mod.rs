@@ -121,7 +121,8 @@ impl Originals {
         for record in records {
             let line = record.line;
             match record.into_held(rules) {
-                Ok(held) => all.records.push(Original {
+                Ok(None) => all.counts.overdue += 1,
+                Ok(Some(held)) => all.records.push(Original {
                     held,
                     cancelled_at: None,
                     keeps_id: true,

@@ -120,6 +120,7 @@ def test_waiting_commands_keep_their_order_and_end_with_their_connection(cluster
     staying.produce(name, "behind the cancel")
     for key in "k", "other":
         leaving.produce(name, "", headers={KEY: key, CANCEL: "key"})
+    leaving.produce(name, "larger than the buffer of a socket" * 25_000)
     assert not leaving.flush(WAIT_S)
     del leaving
     wait_until("the node notices", lambda: "the client has left" in cluster.leader(name).log(), WAIT_S)

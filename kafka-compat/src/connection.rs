@@ -14,7 +14,6 @@
 use std::{
     io,
     net::SocketAddr,
-    os::fd::{AsRawFd, BorrowedFd, RawFd},
     pin::{Pin, pin},
     sync::Arc,
     time::Duration,
@@ -41,9 +40,10 @@ use crate::{
     dispatch::{NO_MEMORY, dispatch},
     error_log,
     frame::{self, FrameError},
-    hangup, header,
+    header,
     idle::Idle,
     login::{ConnectionLogin, Route},
+    read_ahead::ReadAhead,
     response_queue::{ResponseQueue, WriterEnded},
     response_writer::write_responses,
     server::Shared,
@@ -81,7 +81,6 @@ pub(crate) async fn run<S: Service>(
     if stream.set_nodelay(true).is_err() {
         return;
     }
-    let socket = stream.as_raw_fd();
     let accepted = tokio::select! {
     biased;
     () = shutdown.cancelled() => return,
@@ -95,8 +94,8 @@ pub(crate) async fn run<S: Service>(
     let (reader, writer) = stream.into_split();
     let input = Input {
         reader,
-        socket,
         buffer: BytesMut::new(),
+        read_ahead: Reservation::default(),
         read_bytes: READ_BYTES_MIN,
     };
     let (responses, pending, progress) = ResponseQueue::new(&*service);
@@ -186,6 +185,7 @@ async fn read_requests<S: Service>(
             Err(error) => return log(&frame_refusal(error, &login)),
             Ok(Some(frame)) => frame,
             Ok(None) => {
+                input.end_read_ahead();
                 if reserved.is_none() && frame::missing(&input.buffer) > READ_BYTES_MAX {
                     let reserving = reserve_frame(&mut input.buffer, slot, &mut login, limits.idle);
                     match Box::pin(reserving).await {
@@ -207,7 +207,8 @@ async fn read_requests<S: Service>(
             Box::pin(login.wait_while_muted(limits.idle)).await;
         }
         let route = login.route(&frame, &**service);
-        if responses.must_produce_wait() && header::has_api_key(&frame, ApiKey::Produce) {
+        let is_produce = header::has_api_key(&frame, ApiKey::Produce);
+        if is_produce && responses.must_produce_wait() {
             tokio::select! {
                 biased;
                 waited = responses.wait_to_produce() => {
@@ -224,8 +225,12 @@ async fn read_requests<S: Service>(
                 let must_wait = responses.is_handling();
                 // This future takes several KiB. Without the box, each idle connection would keep them.
                 let mut handling = Box::pin(dispatch(frame, client, service, must_wait));
-                let hung_up = &login.origin().hung_up;
-                hangup::while_handling(handling.as_mut(), input.socket(), hung_up).await
+                if is_produce {
+                    let (ahead, hung_up) = (input.ahead(slot), &login.origin().hung_up);
+                    ahead.while_handling(handling.as_mut(), hung_up).await
+                } else {
+                    handling.await
+                }
             }
             Route::Login => Box::pin(login.handle(frame, &**service)).await.map(Some),
             Route::Close(why) => Err(why),
@@ -327,21 +332,29 @@ fn memory_of(buffer: &[u8]) -> Option<usize> {
 /// The half of a connection that reads, and the bytes that are not handled yet.
 struct Input {
     reader: ReadHalf,
-    /// The descriptor of the reader's socket. With TLS, the reader does not give access to it.
-    socket: RawFd,
     buffer: BytesMut,
+    /// Counts the buffer while it has requests that were read during a wait.
+    read_ahead: Reservation,
     /// The least space that the buffer has before a read. It grows while reads fill it.
     read_bytes: usize,
 }
 
 impl Input {
-    #[expect(
-        unsafe_code,
-        reason = "a copy of the descriptor would halve the number of connections"
-    )]
-    fn socket(&self) -> BorrowedFd<'_> {
-        // SAFETY: The reader owns this socket, and keeps it open while `self` is borrowed.
-        unsafe { BorrowedFd::borrow_raw(self.socket) }
+    fn ahead<'a>(&'a mut self, slot: &'a Slot) -> ReadAhead<'a, ReadHalf> {
+        ReadAhead {
+            reader: &mut self.reader,
+            buffer: &mut self.buffer,
+            memory: slot.memory(),
+            reserved: &mut self.read_ahead,
+        }
+    }
+
+    /// Frees the memory of reading ahead, after its complete requests are handled.
+    fn end_read_ahead(&mut self) {
+        if self.read_ahead.bytes() > 0 {
+            self.buffer = copy_buffer(&self.buffer, self.read_bytes);
+            self.read_ahead = Reservation::default();
+        }
     }
 
     /// Returns the socket if it has no TLS, and no other request is complete. Responses to requests that arrived together are sent together.

@@ -131,7 +131,7 @@ pub(crate) async fn dispatch<S: Service>(
             Ok(None)
         }
         Reply::Close if origin.hung_up.is_cancelled() => Err(
-            "the client has left while a request waited; its remaining requests are dropped".into(),
+            "the client has left, or has sent too much, while a batch waited for a transaction; its remaining requests are dropped".into(),
         ),
         Reply::Close if is_produce => Err("Produce without acks failed".into()),
         Reply::Close => Err(format!("this node does not answer {api:?} now")),

@@ -21,7 +21,8 @@ pub struct Origin {
     pub session: Session,
     /// Cancelled when the connection reads no more requests.
     pub closed: CancellationToken,
-    /// Cancelled if the client closes the connection while a request waits. Its later requests are still handled, unless that one closes it.
+    /// Cancelled if the client closes the connection while a Produce waits, or sends so much that nobody would notice that. Its later requests are
+    /// still handled, unless that one closes the connection.
     pub hung_up: CancellationToken,
     created: Instant,
     /// Until when no request is read, in milliseconds after `created`; 0 if the connection is not muted.

@@ -155,7 +155,8 @@ pub(super) async fn handle(
         // A copy: the name in the request would keep its records in memory until the commit.
         *name = lookup::name(name.0.as_str());
     }
-    let deadline = begun + timeout.max(SYNC_TIMEOUT);
+    // A wait for a transaction may have used up the timeout. An error now would make the client send appended records again.
+    let deadline = Instant::now() + timeout.max(SYNC_TIMEOUT);
     let answered = async move {
         let mut responses = Vec::with_capacity(topics.len());
         for (name, id, outcomes) in topics {

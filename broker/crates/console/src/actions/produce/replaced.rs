@@ -111,9 +111,17 @@ impl Replaced {
 
     /// Returns the value of [`REPLACED`]. Fails if the key has another record than in the review.
     pub(super) fn reviewed(&self, visit: &Visit) -> Result<String> {
-        let Some((found, held)) = self.active() else {
-            return Ok("none".into());
-        };
+        let hash = self.hash().map_or("none".into(), |hash| hash.to_string());
+        if visit.params.has(REPLACED) && visit.params.text(REPLACED) != hash {
+            return Err(Error::invalid(
+                "the schedule key has got another record since the review, or has lost its record; review the action again",
+            ));
+        }
+        Ok(hash)
+    }
+
+    fn hash(&self) -> Option<u64> {
+        let (found, held) = self.active()?;
         // The node that has made a review gets its confirmation, so the hash need not be stable. Each occurrence has another id and state.
         let mut hasher = DefaultHasher::new();
         let one_time =
@@ -122,13 +130,7 @@ impl Replaced {
         for header in held.headers.iter().filter(|it| it.key != REPEAT_STATE) {
             (&header.key, &header.value).hash(&mut hasher);
         }
-        let hash = hasher.finish().to_string();
-        if visit.params.has(REPLACED) && visit.params.text(REPLACED) != hash {
-            return Err(Error::invalid(
-                "the schedule key has got another record since the review; review the action again",
-            ));
-        }
-        Ok(hash)
+        Some(hasher.finish())
     }
 
     /// Says what becomes of the record that has the key.

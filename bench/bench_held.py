@@ -20,6 +20,7 @@ import threading
 import time
 import urllib.request
 
+import bench_files
 import bench_reminders
 from bench_brokers import Chronos, Failed, Nats
 from bench_cluster_nodes import ChronosCluster
@@ -311,7 +312,7 @@ def nats(folder):
 
 def main():
     with tempfile.TemporaryDirectory(prefix="bench-held-", dir=os.environ.get("BENCH_DIR")) as folder:
-        parts = {"lateness": ours, "pending": pending, "cancels": cancels, "reminders": bench_reminders.run,
+        parts = {"lateness": ours, "pending": pending, "cancels": cancels, "reminders": bench_reminders.run, "files": bench_files.run,
                  "schedules": schedules, "limit": limit, "console": console, "mixed": mixed, "nats": nats}
         wanted = sys.argv[1:] or parts
         for name, run in parts.items():

@@ -71,8 +71,9 @@ def test_a_second_import_doubles_revives_and_replaces_nothing_on_the_next_leader
     assert [line.split(":")[1] for line in said.splitlines() if line.startswith(bad)] == ["7", "8", "9"] and not held(cluster, name)
     offsets(cluster.bootstrap, name, ("newer", {KEY: "taken", AFTER: "1h"}))
     command = "schedule", "import", "-t", name, "-f", write(scratch / "good.jsonl", *good)
-    assert "--overdue" in refusal(cluster, *command, "--dry-run") and len(held(cluster, name)) == 1
-    (counts,) = rows(cluster, *command, "--overdue", "deliver")
+    assert "--skip-held" in refusal(cluster, *command, "--overdue", "deliver")
+    assert "--overdue" in refusal(cluster, *command, "--skip-held", "--dry-run") and len(held(cluster, name)) == 1
+    (counts,) = rows(cluster, *command, "--skip-held", "--overdue", "deliver")
     assert (counts["copied"], counts["key_changed"]) == (5, 1)
     for key in "cancelled", "taken":
         rows(cluster, "schedule", "cancel", "-t", name, "-s", key)
@@ -92,10 +93,14 @@ def test_a_timer_is_known_in_each_partition_and_can_be_imported_as_new(cluster: 
         (counts,) = rows(cluster, "schedule", "import", "-t", name, "-f", write(scratch / "file", *lines), *options)
         return counts["copied"], counts["key_changed"], counts["duplicate"]
 
-    assert imported() == (8, 4, 0)
+    assert imported("--skip-held") == (8, 4, 0)
     rows(cluster, "schedule", "cancel", "-t", name, "--all")
     assert imported("--partitioner", "librdkafka") == (0, 0, 12)
     assert [imported("--as-new", "second") for _ in range(2)] == [(12, 0, 0), (0, 0, 12)]
+    lines[:] = [{"schedule_key": "late", "repeat": "@every 1d", "due": now_ms() - HOUR_MS, "value": "missed"}]
+    assert "--overdue" in refusal(cluster, "schedule", "import", "-t", name, "-f", write(scratch / "file", *lines))
+    assert imported("--overdue", "deliver") == (1, 0, 0)
+    assert [record.value() for record in wait_until("the delivery", lambda: records(cluster, name, 4), WAIT_S)] == [b"missed"]
 
 
 def test_apply_keeps_pauses_and_ends_and_prunes_only_schedules_with_its_prefix(cluster: Cluster, name: str, scratch: Path) -> None:

@@ -17,7 +17,7 @@ use clap::{
     Args,
     builder::{OsStringValueParser, PossibleValuesParser, TypedValueParser},
 };
-use common::partitioner::Partitioner;
+use common::{partitioner::Partitioner, record_defaults::KEY_SETTING};
 use output::Format;
 use tokio::sync::mpsc;
 use uuid::Uuid;
@@ -58,7 +58,7 @@ pub struct ProduceArgs {
     /// The partition [default: chosen by the key, or else by the message id]
     #[arg(short, long)]
     pub partition: Option<i32>,
-    /// The clients whose partitioner places the key [default: java if the topic requires it, with --schedule-key, and for cancels by key; otherwise librdkafka]
+    /// The clients whose partitioner places the key [default: java if the topic requires it or takes record keys as schedule keys, with --schedule-key, and for cancels by key; otherwise librdkafka]
     #[arg(long, value_name = "CLIENT", conflicts_with = "partition", value_parser = partitioner_parser())]
     pub partitioner: Option<Partitioner>,
     /// A header; may be given several times
@@ -129,7 +129,9 @@ pub(super) async fn run(
     let needs_java = has_key_option
         || cancels_by_key
         || last_header(&args, REPEAT).is_some()
-        || producer.setting(PARTITIONER).await.as_deref() == Some(Partitioner::Java.name());
+        || producer.setting(PARTITIONER).await.as_deref() == Some(Partitioner::Java.name())
+        || (producer.setting(KEY_SETTING).await)
+            .is_some_and(|value| value.trim().eq_ignore_ascii_case("true"));
     if needs_java || args.partitioner.is_some() {
         let schedule_key =
             last_header(&args, SCHEDULE_KEY).map(|key| OsString::from_vec(key.to_vec()));

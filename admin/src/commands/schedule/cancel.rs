@@ -23,7 +23,7 @@ const IDS_AT_ONCE: usize = 10_000;
 /// The number of parallel lookups: the node runs this many calls of a connection at the same time.
 const LOOKUPS_AT_ONCE: usize = 64;
 /// The exit status of a shell for a command that SIGINT has ended.
-const INTERRUPTED: u8 = 130;
+pub(super) const INTERRUPTED: u8 = 130;
 const UNFINISHED: &str =
     "some records may have been cancelled; repeat the command to cancel the others";
 

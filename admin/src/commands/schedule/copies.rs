@@ -108,6 +108,10 @@ impl Copies {
         self.counts.copied
     }
 
+    pub(super) fn key_changed(&self) -> i64 {
+        self.counts.key_changed
+    }
+
     pub(in crate::commands) fn skipped(&self) -> i64 {
         self.counts.duplicate + self.counts.key_changed
     }
@@ -394,7 +398,7 @@ impl Copies {
     pub(super) fn warn_of_skipped(&self) {
         if self.counts.duplicate > 0 {
             output::warn(
-                "duplicates are skipped: the topic has had their message ids, probably from an earlier import; if you have cancelled them to import them again, add --as-new LABEL",
+                "duplicates are skipped: the topic has had their message ids, probably from an earlier import; if you have cancelled them to import them again, add --as-new with a new label",
             );
         }
         if self.counts.key_changed > 0 {

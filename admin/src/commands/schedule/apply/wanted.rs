@@ -88,7 +88,9 @@ impl Wanted {
         } else {
             Progress::None
         };
-        let is_exported = timer.origin.schedule_id.is_some();
+        if timer.origin.partition.is_some() && timer.origin.schedule_id.is_none() {
+            return Err("a schedule stays in its partition, and a new one follows its record key; remove partition".into());
+        }
         let record = timer.record;
         Ok(Self {
             line: record.line,
@@ -100,7 +102,7 @@ impl Wanted {
                 key: record.key.filter(|_| timer.has_key_field),
                 value: record.value,
                 headers: record.headers.into_iter().filter(is_content).collect(),
-                partition: timer.origin.partition.filter(|_| !is_exported),
+                partition: None,
             },
         })
     }
@@ -118,7 +120,7 @@ impl Wanted {
         pb::GetScheduleRequest {
             topic: self.upsert.topic.clone(),
             schedule_key: self.upsert.schedule_key.clone(),
-            partitions: self.upsert.partition.into_iter().collect(),
+            partitions: Vec::new(),
             limit: 1,
             include_ended: true,
         }

@@ -143,7 +143,7 @@ impl Timer {
 
     /// Lets a new schedule begin at its due time, which is the next time of another scheduler.
     fn start_at_due(&mut self) -> Result<(), String> {
-        let Some(due) = self.record.deliver_time.take() else {
+        let Some(due) = self.record.deliver_time else {
             return Ok(());
         };
         if self.header(DELIVER_AT).is_some() {

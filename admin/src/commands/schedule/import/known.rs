@@ -3,7 +3,7 @@
 //! A partition recognizes only its own ids and keys. An earlier import may have used another partitioner or another number of partitions, and so
 //! may a producer. A timer therefore goes to the partition that knows it, and is left out there.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use bytes::Bytes;
 use output::timer_line::last_header;
@@ -32,15 +32,19 @@ impl Import {
         let mut progress = Progress::begin();
         let mut by_key = HashMap::new();
         let mut by_id = HashMap::new();
+        // A file that names partitions can have a key in each. Such timers stay in their partitions.
+        let mut in_several = HashSet::new();
         for (chunk, records) in self.records.chunks(IDS_AT_ONCE).enumerate() {
             let mut ids = HashMap::new();
-            for (index, (place, choice)) in (chunk * IDS_AT_ONCE..).zip(records) {
+            for (index, (place, _)) in (chunk * IDS_AT_ONCE..).zip(records) {
                 let record = pb::ImportedRecord::decode(self.spool.read(*place)?.as_slice())?;
                 let header = |name| last_header(&record.headers, name);
                 ids.extend(header(MESSAGE_ID).map(|id| (Bytes::copy_from_slice(id), index)));
-                // A file that names partitions can have a key in each.
-                let key = header(SCHEDULE_KEY).filter(|_| choice.named_partition().is_none());
-                by_key.extend(key.map(|key| (Digest::of(0, key), index)));
+                if let Some(key) = header(SCHEDULE_KEY).map(|key| Digest::of(0, key))
+                    && by_key.insert(key, index).is_some()
+                {
+                    in_several.insert(key);
+                }
             }
             for partition in used.iter().copied() {
                 let asked = ids.keys().map(AsRef::as_ref);
@@ -53,7 +57,7 @@ impl Import {
             }
             progress.show(&format!("{} records are looked up", chunk * IDS_AT_ONCE));
         }
-        by_key.retain(|_, index| !by_id.contains_key(index));
+        by_key.retain(|key, index| !by_id.contains_key(index) && !in_several.contains(key));
         let held = held_keys(channel, &self.topic, &by_key).await?;
         for (index, partition) in by_id.into_iter().chain(held) {
             if let Some((_, choice)) = self.records.get_mut(index) {

@@ -21,6 +21,7 @@ use self::{
     placement::{Choice, Placement},
 };
 use super::{
+    cancel::INTERRUPTED,
     copies::{Copies, Overdue},
     file::{BadLines, FileArgs, Timer},
     other_node::keeps_ids,
@@ -33,6 +34,7 @@ use crate::{commands::produce::partitioner_parser, grpc::Channel};
 
 /// If the unsent records of all partitions have so many bytes, they are sent.
 const UNSENT_BYTES_MAX: usize = 32 << 20;
+const UNFINISHED: &str = "a part may be imported; repeat the command to import the rest";
 
 /// The options of `chronosctl schedule import`.
 #[derive(Debug, Args)]
@@ -51,6 +53,9 @@ pub struct ImportArgs {
     /// Hold also the timers that an earlier import has had, for example after you have cancelled a wrong one; a repetition needs the same label
     #[arg(long, value_name = "LABEL", value_parser = NonEmptyStringValueParser::new())]
     as_new: Option<String>,
+    /// Leave out the timers whose schedule keys the topic holds; a repetition does not import them either [default: import nothing, and fail]
+    #[arg(long)]
+    skip_held: bool,
     /// Check and count the records, and hold nothing
     #[arg(long)]
     dry_run: bool,
@@ -98,13 +103,23 @@ pub(super) async fn run(
     check.context("nothing is imported")?;
     bad.check()?;
     ensure!(!import.records.is_empty(), "the file has no timers");
+    let held = checked.key_changed();
+    ensure!(
+        held == 0 || args.skip_held,
+        "nothing is imported, because the topic holds {held} of the file's schedule keys; cancel these records first, or add --skip-held to keep them"
+    );
     import.warn_of_changes();
     if args.dry_run {
         return checked.report(format, Ok(()));
     }
     let mut copies = new_copies();
-    let done = import.send(&mut copies, &mut bad).await;
-    let done = done.context("a part may be imported; repeat the command to import the rest");
+    let done = tokio::select! {
+        done = import.send(&mut copies, &mut bad) => done.context(UNFINISHED),
+        Ok(()) = tokio::signal::ctrl_c() => {
+            output::warn(&format!("interrupted: {UNFINISHED}"));
+            return Ok(ExitCode::from(INTERRUPTED));
+        }
+    };
     copies.warn_of_skipped();
     copies.report(format, done)
 }

@@ -19,7 +19,7 @@ use crate::held::read::HeldRecord;
 pub struct Imported {
     /// The number by which the client knows the record.
     pub line: i64,
-    /// The due time; `None` for a schedule that is new or has ended.
+    /// The due time. A schedule that is new or has ended needs none.
     pub due: Option<DueTime>,
     /// The timestamp of the record.
     pub created: TimestampMs,
@@ -108,7 +108,12 @@ impl Imported {
                     return Ok(Kind::OneTime);
                 }
                 let schedule = headers.schedule(zones)?;
-                let first = first_occurrence(&schedule, now + AHEAD_MS, now)?;
+                // The due time is the next one of another scheduler, and can be overdue.
+                let after = self
+                    .due
+                    .map_or(i64::MAX, |due| due.0.max(1) - 1)
+                    .min(now + AHEAD_MS);
+                let first = first_occurrence(&schedule, after, now)?;
                 if schedule.has_ended(first.state) {
                     return Ok(Kind::Over);
                 }

@@ -12,7 +12,11 @@ use proto::admin::v1 as pb;
 use serde::Serialize;
 use tonic_types::StatusExt;
 
-use super::{Client, Filter, place, progress::with_held_count};
+use super::{
+    Client, Filter, place,
+    progress::{INTERRUPTED, with_held_count},
+    request_id::{new_request_id, undo_hint},
+};
 use crate::{
     commands::list_file,
     grpc::{self, Channel},
@@ -22,8 +26,6 @@ use crate::{
 const IDS_AT_ONCE: usize = 10_000;
 /// The number of parallel lookups: the node runs this many calls of a connection at the same time.
 const LOOKUPS_AT_ONCE: usize = 64;
-/// The exit status of a shell for a command that SIGINT has ended.
-pub(super) const INTERRUPTED: u8 = 130;
 const UNFINISHED: &str =
     "some records may have been cancelled; repeat the command to cancel the others";
 
@@ -199,9 +201,9 @@ async fn by_filter(
 
 /// Returns the id for a request. It is printed before the request, which the user may interrupt.
 fn new_request(format: Format, filter: &Filter, is_silent: bool) -> String {
-    let id = super::copy::new_request_id();
+    let id = new_request_id();
     if !is_silent && format.is_for_people() {
-        output::warn(&super::copy::undo_hint("this", &filter.topic, &id));
+        output::warn(&undo_hint("this", &filter.topic, &id));
     }
     id
 }

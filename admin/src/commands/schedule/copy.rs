@@ -16,6 +16,7 @@ use super::{
     other_node::OtherNode,
     place::{self, schedule_id},
     progress::with_held_count,
+    request_id::time_of_request,
 };
 use crate::{
     commands::group::places::{self, GroupOffsets},
@@ -55,24 +56,6 @@ pub struct CopyArgs {
     /// Count the records, and copy nothing
     #[arg(long)]
     dry_run: bool,
-}
-
-/// Returns an id for a request that cancels. It has the time, which shows whether retention may have removed the cancels.
-pub(super) fn new_request_id() -> String {
-    format!(
-        "cancel-{}-{:08x}",
-        now_ms(),
-        uuid::Uuid::new_v4().as_fields().0
-    )
-}
-
-/// Returns the sentence with the command that undoes the cancels of a request.
-pub(super) fn undo_hint(what: &str, topic: &str, request_id: &str) -> String {
-    format!("to undo {what}: chronosctl schedule copy -t {topic} --request {request_id}")
-}
-
-fn time_of_request(id: &str) -> Option<i64> {
-    id.strip_prefix("cancel-")?.split_once('-')?.0.parse().ok()
 }
 
 fn time_span(text: &str) -> anyhow::Result<(i64, Option<i64>)> {

@@ -19,6 +19,7 @@ mod other_node;
 mod place;
 mod progress;
 mod repeat;
+mod request_id;
 mod request_limits;
 mod reschedule;
 mod retry;

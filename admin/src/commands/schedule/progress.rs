@@ -10,6 +10,8 @@ use tokio::time::Instant;
 
 use super::client::Client;
 
+/// The exit status of a shell for a command that SIGINT has ended.
+pub(super) const INTERRUPTED: u8 = 130;
 /// The time until the line appears, so that short commands show none.
 const SHOWN_AFTER: Duration = Duration::from_secs(1);
 

@@ -23,9 +23,9 @@ use serde::Serialize;
 use self::wanted::{Action, Plan, Wanted};
 use super::{
     Client,
-    copy::{new_request_id, undo_hint},
     file::{BadLines, FileArgs},
     place,
+    request_id::{new_request_id, undo_hint},
     retry::call_retried,
     shown::{base64, text},
 };
@@ -281,11 +281,26 @@ impl Apply {
             request_id: request_id.to_owned(),
             dry_run: false,
         };
-        match call_retried!(self.client, batch_cancel_scheduled_messages, request).await {
-            Ok(done) if done.cancelled > 0 => Outcome::of(key, Action::Cancelled),
-            Ok(_) => Outcome::of(key, Action::Gone),
+        let cancel = async {
+            let done = call_retried!(self.client, batch_cancel_scheduled_messages, request).await?;
+            anyhow::Ok(done.cancelled > 0 || self.was_cancelled(&key, request_id).await?)
+        };
+        match cancel.await {
+            Ok(true) => Outcome::of(key, Action::Cancelled),
+            Ok(false) => Outcome::of(key, Action::Gone),
             Err(error) => Outcome::failed(key, &error),
         }
+    }
+
+    /// Returns whether an attempt without a response has cancelled a schedule.
+    async fn was_cancelled(&self, key: &Bytes, request_id: &str) -> anyhow::Result<bool> {
+        let request = pb::GetScheduleHistoryRequest {
+            topic: self.topic.name.clone(),
+            schedule_key: key.clone(),
+            ..Default::default()
+        };
+        let history = call_retried!(self.client, get_schedule_history, request).await?;
+        Ok((history.events.iter()).any(|event| event.request_id == request_id))
     }
 }
 

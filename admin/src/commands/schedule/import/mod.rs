@@ -21,12 +21,11 @@ use self::{
     placement::{Choice, Placement},
 };
 use super::{
-    cancel::INTERRUPTED,
     copies::{Copies, Overdue},
     file::{BadLines, FileArgs, Timer},
     other_node::keeps_ids,
     place,
-    progress::Progress,
+    progress::{INTERRUPTED, Progress},
     request_limits::Size,
     spool::{Spool, Spooled},
 };

@@ -89,8 +89,9 @@ class Balance:
         return len(self.times) == len(self.due)
 
     def read_all(self):
+        """Reads until nothing is missing, or until ten seconds after the last due time."""
         try:
-            wait_until("all fired", self.read, 10, 0.1)
+            wait_until("all fired", self.read, 10 + max(0, max(self.due.values()) - now_ms()) / 1_000, 0.1)
         except TimeoutError:
             pass
 
@@ -112,6 +113,8 @@ def test_held_records_survive_kills_at_each_sync_and_write(node):
     for number in range(1, ROUNDS + 1):
         calls = "fdatasync,syncfs" if number % 2 else "pwritev"
         nth = (number + 1) // 2 if number <= 2 * CALLS_MAX else rng.randint(1, CALLS_MAX)
+        # A disk that was slow for a moment must not prolong all later rounds.
+        between_ms = max(BETWEEN_MS, between_ms * 3 // 4)
         for attempt in range(TRIES):
             round_ = Round(node, f"{number}-{attempt}", nth, between_ms)
             round_.hold()

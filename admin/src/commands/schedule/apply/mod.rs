@@ -68,7 +68,7 @@ struct Row {
     schedule_key_base64: Option<String>,
 }
 
-/// What has happened to a schedule, or would happen.
+/// The result for one schedule. In a dry run, it is the planned result.
 struct Outcome {
     key: Bytes,
     action: Action,
@@ -151,7 +151,9 @@ impl Outcome {
 
 impl Apply {
     fn read(&self, file: &FileArgs) -> anyhow::Result<(Vec<Wanted>, BadLines)> {
-        let (mut all, mut lines, mut bytes) = (Vec::new(), HashMap::new(), 0);
+        let mut all = Vec::new();
+        let mut lines = HashMap::new();
+        let mut bytes = 0;
         let bad = file.read(|timer| {
             bytes += prost::Message::encoded_len(&timer.record);
             ensure!(

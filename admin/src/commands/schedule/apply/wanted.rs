@@ -21,7 +21,7 @@ use crate::{
 /// A change shows so many characters of a value.
 const SHOWN_CHARS: usize = 80;
 
-/// What happens to a schedule.
+/// The action that the command takes for a schedule.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, IntoStaticStr)]
 #[strum(serialize_all = "snake_case")]
 pub(super) enum Action {
@@ -76,7 +76,8 @@ impl Wanted {
         if timer.header(DELIVER_BY).is_some() {
             return Err("a deadline is for one-time records; a schedule has until".into());
         }
-        let (schedule_key, recurrence) = (Bytes::copy_from_slice(key), recurrence(&timer)?);
+        let schedule_key = Bytes::copy_from_slice(key);
+        let recurrence = recurrence(&timer)?;
         let has_used_count = record.delivered > Some(0) && recurrence.count > 0;
         let progress = if timer.has_state() && record.deliver_time.is_none() {
             Progress::Ended
@@ -145,7 +146,7 @@ impl Wanted {
             ([], None) if self.progress == Progress::Some => return Err("the exported schedule has a pause, a count or a delay, which a new one would lose; create it with chronosctl schedule import".into()),
             ([held], _) if held.recurrence.is_none() => return Err("the key holds a one-time record; cancel it first".into()),
             ([], None) => (Action::Created, true, difference(&times(None), &wanted)),
-            // The same upsert lets the topic remember the end for longer. Another one could start the schedule again.
+            // An upsert with unchanged times lets the topic remember the end for longer. One with other times could restart the schedule.
             ([], Some(ended)) => {
                 let mut changes = difference(&times(ended.recurrence.as_ref()), &wanted);
                 let is_same = changes.is_empty();

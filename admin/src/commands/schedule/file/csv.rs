@@ -95,7 +95,8 @@ impl Table {
 
     /// Names the cells of a row. An empty cell is no field.
     fn fields(&self, cells: Vec<String>) -> Result<Fields, String> {
-        let (count, expected) = (cells.len(), self.columns.len());
+        let count = cells.len();
+        let expected = self.columns.len();
         let mismatch = || {
             let separator = self.separator;
             format!(
@@ -192,7 +193,8 @@ impl Row {
         let Some(Line { number, content }) = lines.next()? else {
             return Ok(None);
         };
-        let (mut text, mut bytes) = (content, 0);
+        let mut text = content;
+        let mut bytes = 0;
         let content = loop {
             bytes += text.as_ref().map_or(0, String::len);
             match text.and_then(|text| self.add(&text)) {

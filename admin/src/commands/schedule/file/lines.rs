@@ -11,7 +11,7 @@ pub(super) const TOO_LONG: &str = "the line has more than 24 MiB";
 const START_BYTES: u64 = 64 << 10;
 const BYTE_ORDER_MARK: char = '\u{feff}';
 
-/// What a line has, or why it is not valid.
+/// A numbered line, with its content or the reason why it is not valid.
 pub(super) struct Line<T> {
     pub(super) number: i64,
     pub(super) content: Result<T, String>,

@@ -31,7 +31,8 @@ impl Zone {
     }
 
     fn instant(&self, local: DateTime) -> Result<i64, String> {
-        let (name, time) = (&self.name, self.rules.to_ambiguous_timestamp(local));
+        let name = &self.name;
+        let time = self.rules.to_ambiguous_timestamp(local);
         match time.offset() {
             AmbiguousOffset::Gap { .. } => Err(format!(
                 "does not exist in {name}, whose clocks jump over it"

@@ -13,7 +13,7 @@ use crate::{
     record_headers::{COPIED_ID, MESSAGE_ID, SCHEDULE_KEY},
 };
 
-/// What the earlier lines of a file have used.
+/// The schedule keys, message ids and contents of the earlier lines of a file.
 #[derive(Default)]
 pub(super) struct Identities {
     /// The text of `--as-new`, which all message ids then depend on.

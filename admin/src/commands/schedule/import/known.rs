@@ -70,7 +70,8 @@ impl Import {
 
 /// Returns the partitions that have ever had a record; none if the topic has only one.
 async fn used_partitions(channel: &Channel, topic: &pb::Topic) -> anyhow::Result<Vec<i32>> {
-    let (client, mut used) = (TopicServiceClient::new(channel.clone()), Vec::new());
+    let client = TopicServiceClient::new(channel.clone());
+    let mut used = Vec::new();
     for partition in (0..topic.partition_count).filter(|_| topic.partition_count > 1) {
         let request = pb::GetPartitionRequest {
             topic: topic.name.clone(),
@@ -90,7 +91,8 @@ async fn held_keys(
     topic: &pb::Topic,
     wanted: &HashMap<Digest, usize>,
 ) -> anyhow::Result<HashMap<usize, i32>> {
-    let (client, mut found) = (Client::new(channel.clone()), HashMap::new());
+    let client = Client::new(channel.clone());
+    let mut found = HashMap::new();
     let mut request = pb::ListSchedulesRequest {
         filter: Some(pb::ScheduleFilter {
             topic: topic.name.clone(),

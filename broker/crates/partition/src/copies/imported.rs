@@ -44,7 +44,7 @@ pub struct ImportRules<'a> {
     pub latest_due: i64,
 }
 
-/// What a record of a file is.
+/// The kind of an imported record.
 enum Kind {
     OneTime,
     /// A schedule, with the occurrence to hold.

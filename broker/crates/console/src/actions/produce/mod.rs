@@ -160,7 +160,7 @@ fn when(
     }
 }
 
-/// What a request has asked for.
+/// The parts of a produce request that its result needs.
 struct Sent {
     /// The key, if the record is a schedule.
     schedule_key: Option<Bytes>,

@@ -287,7 +287,7 @@ def replicas_chain(run, nodes, file):
     done = [f"Reassignment of partition {t}-0 is completed", f"Reassignment of partition {t}-1 is completed"]
     return [
         Step("replicas: topic with one replica", f"kafka-topics --create --topic {t} --replica-assignment {one},{two}", "Created topic"),
-        Step("replicas: records", f"kafka-verifiable-producer --topic {t} --max-messages 2000 --throughput -1", r'"acked":2000'),
+        Step("replicas: records", f"kafka-verifiable-producer --topic {t} --max-messages 2000 --throughput -1 --repeating-keys 100", r'"acked":2000'),
         Step("reassign to more brokers", f"{reassign} {more} --execute --throttle 100000", "throttle limit was set", "Successfully started partition reassignments"),
         Step("reassign verified", f"{reassign} {more} --verify", *done, "Clearing topic-level throttles", within=STEP_S),
         Step("reassigned described", f"kafka-topics --describe --topic {t}", "ReplicationFactor: 3", rf"Partition: 1\s+Leader: \d\s+Replicas: {two},{three},{one}\s"),

@@ -21,6 +21,8 @@ import time
 import urllib.request
 
 import bench_files
+import bench_held_costs
+import bench_keys
 import bench_reminders
 from bench_brokers import Chronos, Failed, Nats
 from bench_cluster_nodes import ChronosCluster
@@ -313,8 +315,10 @@ def nats(folder):
 def main():
     with tempfile.TemporaryDirectory(prefix="bench-held-", dir=os.environ.get("BENCH_DIR")) as folder:
         parts = {"lateness": ours, "pending": pending, "cancels": cancels, "reminders": bench_reminders.run, "files": bench_files.run,
-                 "schedules": schedules, "limit": limit, "console": console, "mixed": mixed, "nats": nats}
-        wanted = sys.argv[1:] or parts
+                 "schedules": schedules, "limit": limit, "console": console, "mixed": mixed, "nats": nats, "keys": bench_keys.run,
+                 "costs": bench_held_costs.run}
+        # `keys` needs about 40 GB of disk.
+        wanted = sys.argv[1:] or parts.keys() - {"keys"}
         for name, run in parts.items():
             if name in wanted:
                 say(f"== {name}")

@@ -3,20 +3,47 @@
 //! Each memtable that is written adds one run to the file of each span that it has timers for. If timers arrive slowly
 //! or are spread over years, there are thousands of runs with one or two blocks. So small runs of one file are joined:
 //! their timers are written as one run at the end of the file, and this run takes the place of the first small one. The
-//! small runs stay in the file, so an older manifest is still valid.
+//! small runs stay in the file, so an older manifest is still valid. The resulting medium runs are joined once more in the
+//! same way, because each lookup and each manifest goes through the list of all runs.
 
 use std::collections::{BTreeMap, HashSet};
 
 use super::{
-    StoreError, TimerStore,
+    StoreError, StoreOptions, TimerStore,
     merge::Merge,
     run::{self, Run},
     span::Span,
 };
 
-/// The largest run that is joined, in blocks. It has about four thousand timers. A join reads and writes 2 MB at most,
-/// and its partition waits for it.
+/// The largest small run, in blocks. It has about four thousand timers.
 const SMALL_BLOCKS: u32 = 32;
+
+/// The sizes of runs that are joined with each other. A medium run has up to twice the blocks of a small one, and half
+/// as many are joined. So a join reads and writes 2 MB at most, for which its partition waits.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Size {
+    Small,
+    Medium,
+}
+
+impl Size {
+    /// Returns `None` for a run that is too large for a join.
+    fn of(run: &Run) -> Option<Self> {
+        match run.info.blocks {
+            blocks if blocks <= SMALL_BLOCKS => Some(Self::Small),
+            blocks if blocks <= 2 * SMALL_BLOCKS => Some(Self::Medium),
+            _ => None,
+        }
+    }
+
+    fn runs_per_join(self, options: &StoreOptions) -> usize {
+        let runs = match self {
+            Self::Small => options.small_runs_max,
+            Self::Medium => options.small_runs_max / 2,
+        };
+        runs.max(2)
+    }
+}
 
 impl TimerStore {
     /// Joins small runs of one file. Returns false if no file has enough of them. Blocks on the disk.
@@ -54,16 +81,16 @@ impl TimerStore {
         Ok(true)
     }
 
-    /// Returns the positions, among all runs, of enough small runs of one file.
+    /// Returns the positions, among all runs, of enough runs of one file and size.
     fn joinable(&self) -> Option<Vec<usize>> {
-        let mut of_files: BTreeMap<Span, Vec<usize>> = BTreeMap::new();
+        let mut of_files: BTreeMap<(Span, Size), Vec<usize>> = BTreeMap::new();
         for (at, run) in self.runs.iter().enumerate() {
-            if run.info.blocks > SMALL_BLOCKS {
+            let Some(size) = Size::of(run) else {
                 continue;
-            }
-            let small = of_files.entry(run.info.file.span).or_default();
+            };
+            let small = of_files.entry((run.info.file.span, size)).or_default();
             small.push(at);
-            if small.len() >= self.options.small_runs_max.max(2) {
+            if small.len() >= size.runs_per_join(&self.options) {
                 let small = std::mem::take(small);
                 if self.can_be_one(&small) {
                     return Some(small);

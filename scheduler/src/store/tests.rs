@@ -246,6 +246,27 @@ fn small_runs_are_joined() {
     }
 }
 
+#[test]
+fn medium_runs_are_joined_once() {
+    const TIMERS_PER_RUN: i64 = 5_000;
+    let mut store = store(&CrashDisk::new());
+    let timer = |id| entry(id % 1_000, id);
+    for first in (0..4).map(|run| run * TIMERS_PER_RUN) {
+        (first..first + TIMERS_PER_RUN).for_each(|id| store.insert(timer(id)));
+        store.remove(timer(first / 2));
+        store.flush(TimestampMs(NOW)).unwrap();
+        while store.join_runs().unwrap() {}
+    }
+    assert_eq!(store.runs.len(), 2);
+    let held = (0..4 * TIMERS_PER_RUN).filter(|id| ![0, 2_500, 5_000, 7_500].contains(id));
+    let mut expected: Vec<_> = held.map(timer).collect();
+    expected.sort_by_key(|entry| entry.key);
+    assert_eq!(
+        store.pop_due(TimestampMs(i64::MAX), usize::MAX).unwrap(),
+        expected
+    );
+}
+
 /// Checks that a store which is ahead of its log is not opened, because the log decides.
 #[test]
 fn a_checkpoint_that_is_ahead_of_the_log_is_refused() {

@@ -15,8 +15,8 @@ use std::{
 };
 
 use rocksdb::{
-    BlockBasedOptions, DB, DBRecoveryMode, DEFAULT_COLUMN_FAMILY_NAME, Direction, IteratorMode,
-    Options, WriteBatch, WriteOptions, properties,
+    BlockBasedOptions, DB, DBRecoveryMode, DEFAULT_COLUMN_FAMILY_NAME, DataBlockIndexType,
+    Direction, IteratorMode, Options, WriteBatch, WriteOptions, properties,
 };
 use rustix::process::{Resource, getrlimit};
 use thiserror::Error;
@@ -27,12 +27,19 @@ use crate::disk::{Disk, OpenMode, RealDisk};
 /// Memory for writes that are not in a table file yet. Little is enough, since metadata is small and changes rarely.
 const WRITE_BUFFER_BYTES: usize = 256 << 10;
 /// Memory for the unflushed writes of an index, which can get millions of keys. Two such buffers fit into [`INDEX_SPARE_BYTES`].
-const INDEX_WRITE_BUFFER_BYTES: usize = 4 << 20;
-const INDEX_SPARE_BYTES: u64 = 10 << 20;
-/// The largest size of the first level of an index, and the growth from each level to the next. Each four buffers rewrite the first level, which
-/// by default has up to 256 MB.
-const INDEX_FIRST_LEVEL_BYTES: u64 = 32 << 20;
-const INDEX_LEVEL_GROWTH: f64 = 5.0;
+const INDEX_WRITE_BUFFER_BYTES: usize = 16 << 20;
+const INDEX_SPARE_BYTES: u64 = 40 << 20;
+/// The share of a buffer that its Bloom filter takes. The filter spares the lookup of a new key a search of the buffer.
+const INDEX_BUFFER_FILTER_RATIO: f64 = 0.03;
+/// So many flushed buffers are merged into the first level at once.
+const INDEX_FLUSHES_PER_MERGE: i32 = 8;
+/// The largest size of the first level of an index, and the growth from each level to the next.
+const INDEX_FIRST_LEVEL_BYTES: u64 = 128 << 20;
+const INDEX_LEVEL_GROWTH: f64 = 8.0;
+/// The size of the files of the first level.
+const INDEX_FILE_BYTES: u64 = 64 << 20;
+/// A lookup that finds its key reads and verifies one block.
+const INDEX_BLOCK_BYTES: usize = 2 << 10;
 /// The limits of the open files of a store.
 const OPEN_FILES_MIN: i32 = 64;
 const OPEN_FILES_MAX: i32 = 1 << 16;
@@ -321,9 +328,14 @@ impl Kv {
         result
     }
 
-    /// Applies all writes, or none. They are durable after the next [`Kv::sync`]. After a crash, they and all later ones can be lost.
+    /// Applies all writes, or none. They are durable after the next [`Kv::sync`]. After a crash, they and all later ones can be lost. Keys in ascending
+    /// order cost least.
     pub fn write_lazily(&self, writes: Writes) -> Result<(), KvError> {
-        self.db.write(writes.0).map_err(|e| self.store(e))
+        let mut options = WriteOptions::default();
+        options.set_memtable_insert_hint_per_batch(true);
+        self.db
+            .write_opt(writes.0, &options)
+            .map_err(|e| self.store(e))
     }
 
     /// Makes all earlier writes durable.
@@ -386,12 +398,17 @@ fn tune_for_index(options: &mut Options) {
     // The page cache has the blocks, and keys come in no order.
     blocks.disable_cache();
     blocks.set_bloom_filter(BITS_PER_KEY, false);
+    blocks.set_block_size(INDEX_BLOCK_BYTES);
+    blocks.set_data_block_index_type(DataBlockIndexType::BinaryAndHash);
     options.set_block_based_table_factory(&blocks);
     options.set_write_buffer_size(INDEX_WRITE_BUFFER_BYTES);
+    options.set_memtable_prefix_bloom_ratio(INDEX_BUFFER_FILTER_RATIO);
+    options.set_memtable_whole_key_filtering(true);
+    options.set_level_zero_file_num_compaction_trigger(INDEX_FLUSHES_PER_MERGE);
     options.set_max_bytes_for_level_base(INDEX_FIRST_LEVEL_BYTES);
     options.set_max_bytes_for_level_multiplier(INDEX_LEVEL_GROWTH);
-    // Larger levels have larger files, so that few descriptors suffice: 256 MiB in the fourth level.
-    options.set_target_file_size_base(INDEX_FIRST_LEVEL_BYTES);
+    // Larger levels have larger files, so that few descriptors suffice: 256 MiB in the third level.
+    options.set_target_file_size_base(INDEX_FILE_BYTES);
     options.set_target_file_size_multiplier(2);
 }
 

@@ -171,11 +171,13 @@ impl KeyIndex {
         partition: PartitionKey,
         keyed: impl IntoIterator<Item = &'a NewKey>,
     ) -> Result<(), KvError> {
-        let mut keyed = keyed.into_iter().peekable();
+        let mut keyed: Vec<_> = keyed.into_iter().collect();
         // Most appends have no schedule keys. They need neither a store nor a write.
-        if keyed.peek().is_none() {
+        if keyed.is_empty() {
             return Ok(());
         }
+        // The sort is stable, because the later record of a key counts.
+        keyed.sort_by_key(|new| &new.key);
         let mut writes = Writes::default();
         // Recovery writes older records again, while the index can have newer ones.
         let mut last = self.last_id(partition)?.unwrap_or(ScheduleId(0));

@@ -134,7 +134,7 @@ impl Log {
         } else {
             self.publish(&mut writer);
         }
-        self.request_sync(&mut writer, policy);
+        self.unlock_and_request_sync(writer, policy);
         Ok(appended)
     }
 

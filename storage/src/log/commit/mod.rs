@@ -343,14 +343,29 @@ impl Log {
 
     /// Requests a sync as the policy demands, unless an earlier request is enough.
     pub(super) fn request_sync(&self, writer: &mut Writer, policy: FlushPolicy) {
-        match writer.progress.request_sync(policy) {
+        let request = writer.progress.request_sync(policy);
+        self.send_sync_request(request, writer.tail_for_journal());
+    }
+
+    /// Works like [`Self::request_sync`], but unlocks the log first: the thread that wakes up needs the lock at once.
+    pub(super) fn unlock_and_request_sync(
+        &self,
+        mut writer: MutexGuard<'_, Writer>,
+        policy: FlushPolicy,
+    ) {
+        let request = writer.progress.request_sync(policy);
+        let tail = writer.tail_for_journal();
+        // A request that may wait must be in the queue before another append can hurry it.
+        if !matches!(request, Some(SyncRequest::Soon { by: Some(_), .. })) {
+            drop(writer);
+        }
+        self.send_sync_request(request, tail);
+    }
+
+    fn send_sync_request(&self, request: Option<SyncRequest>, tail: u64) {
+        match request {
             None => {}
             Some(SyncRequest::Soon { request, by }) => {
-                // The journal takes no tail of this size.
-                let tail = match writer.active.rewritten {
-                    0 => writer.tail_bytes_of_its_own(),
-                    _ => u64::MAX,
-                };
                 let request = (Weak::clone(&self.this), request);
                 self.syncer.sync_by(request, tail, by);
             }
@@ -400,8 +415,12 @@ impl Writer {
         self.progress.synced_position(self.active.first_offset)
     }
 
-    /// Returns how many bytes of the active segment are not synced, without those that repeat earlier bytes.
-    fn tail_bytes_of_its_own(&self) -> u64 {
+    /// Returns how many bytes of the active segment are not synced, without those that repeat earlier bytes. For a compacted segment, returns a size
+    /// that the journal never takes.
+    fn tail_for_journal(&self) -> u64 {
+        if self.active.rewritten != 0 {
+            return u64::MAX;
+        }
         let tail = self.active.index.read().size - self.synced_position();
         tail.saturating_sub(self.copies.bytes())
     }

@@ -181,14 +181,16 @@ class Upgrade:
         for node in self.cluster.nodes:
             upgrade_level.expect_settings_refused(node, topic, is_new=node.binary == self.new)
         assert upgrade_level.held_after_cancels_of_resends(self.cluster, topic) == len(PARTITIONS)
-        self.say(f"all nodes refuse the new settings, and {topic} has no redirects")
+        assert upgrade_level.compressed_held_records(self.cluster, topic, "before") == 0
+        self.say(f"all nodes refuse the new settings, and {topic} has no redirects and no compressed held records")
 
     def new_level_is_used(self) -> None:
         """Expects that existing topics have the features of the new level."""
         for node, topic in zip(self.cluster.nodes, (OF_LAST_RELEASE, BEFORE_FINISH)):
             assert upgrade_level.held_after_cancels_of_resends(self.cluster, topic) == 0
+            assert upgrade_level.compressed_held_records(self.cluster, topic, "after") == len(PARTITIONS)
             upgrade_level.expect_settings_accepted(node, topic)
-        self.say("the id of a resent record cancels it, and the new settings are accepted")
+        self.say("the id of a resent record cancels it, held records are compressed, and the new settings are accepted")
 
     def finish(self) -> None:
         """Finishes the upgrade."""

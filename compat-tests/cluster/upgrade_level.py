@@ -1,9 +1,10 @@
-"""The checks of level 4 in test_upgrade.py: new settings, and the schedule ids of duplicates. Release 0.3.0 has neither, so they need `finish-upgrade`."""
+"""The checks of level 4 in test_upgrade.py: new settings, the schedule ids of duplicates, and compressed held records. Release 0.3.0 has none, so they need `finish-upgrade`."""
 
 from __future__ import annotations
 
 from confluent_kafka import KafkaError
 
+from harness.clients import send_all
 from harness.cluster import Cluster
 from harness.commands import rows
 from harness.node import Node
@@ -44,3 +45,14 @@ def held_after_cancels_of_resends(cluster: Cluster, topic: str) -> int:
         _, resent = offsets(cluster.bootstrap, topic, ("new", {}), record, partition=partition)
         offsets(cluster.bootstrap, topic, ("", {"chronos-cancel": str(resent)}), partition=partition)
     return len(rows(cluster, "schedule", "list", "-t", topic))
+
+
+def compressed_held_records(cluster: Cluster, topic: str, mark: str) -> int:
+    """Holds a record of a compressed batch in each partition, and cancels it. Returns how many of them the logs have only compressed."""
+    value, compressed = f"{mark} " * 100, 0
+    for partition in PARTITIONS:
+        [held] = send_all(cluster.bootstrap, topic, [value], partition, headers={"chronos-deliver-after": "1h"}, **{"compression.type": "zstd"})
+        offsets(cluster.bootstrap, topic, ("", {"chronos-cancel": str(held)}), partition=partition)
+        segments = (segment for node in cluster.nodes for segment in node.partition_dir(topic, partition).glob("segments/*.log"))
+        compressed += not any(value.encode() in segment.read_bytes() for segment in segments)
+    return compressed

@@ -11,6 +11,7 @@ use std::{
     fmt::Debug,
     fs::{File, OpenOptions},
     io::{self, IoSlice, IoSliceMut},
+    num::NonZeroU64,
     os::unix::fs::FileExt,
     path::Path,
     sync::Arc,
@@ -71,6 +72,8 @@ pub trait DiskFile: Send + Sync + Debug {
     fn is_cached(&self, _position: u64) -> bool {
         true
     }
+    /// Lets the kernel begin to read these bytes into the page cache, and does not wait for them. The disk serves many such reads at once.
+    fn prefetch(&self, _position: u64, _len: usize) {}
     /// Writes all slices from `position` on. If this fails, a part may be written.
     fn write_all_at(&self, slices: &mut [IoSlice<'_>], position: u64) -> io::Result<()>;
     /// Makes all written bytes and the size of the file durable.
@@ -212,6 +215,13 @@ impl DiskFile for RealFile {
         let mut byte = [0];
         let mut bytes = [IoSliceMut::new(&mut byte)];
         rustix::io::preadv2(&self.0, &mut bytes, position, ReadWriteFlags::NOWAIT) == Ok(1)
+    }
+
+    fn prefetch(&self, position: u64, len: usize) {
+        if let Some(len) = NonZeroU64::new(len as u64) {
+            // The read that follows reports an error.
+            let _ = rustix::fs::fadvise(&self.0, position, Some(len), rustix::fs::Advice::WillNeed);
+        }
     }
 
     fn write_all_at(&self, mut slices: &mut [IoSlice<'_>], mut position: u64) -> io::Result<()> {

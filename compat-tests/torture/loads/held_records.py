@@ -55,7 +55,7 @@ class HeldRecords(Load):
         self.by_key: dict[str, Held] = {}
         self.delivered: Counter[str] = Counter()
         self.has_read_all = threading.Event()
-        p = self.producer()
+        p = self.producer(**{"compression.type": "zstd"})
         self.go(self.repeat, p, lambda: self.change(p), 0.04)
         self.go(self.follow, self.name, self.has_read_all, self.on_record)
         self.go(self.reschedule)

@@ -60,6 +60,7 @@ impl CancelFrame {
             FrameFormat::Cancel2 => true,
             FrameFormat::Hold1
             | FrameFormat::Hold2
+            | FrameFormat::Hold3
             | FrameFormat::Forget1
             | FrameFormat::Commands1 => return Ok(None),
         };

@@ -2,7 +2,11 @@
 
 use bytes::{Buf, Bytes};
 
-use super::{FrameError, KIND_HOLD, kind, narrow};
+use super::{
+    FrameError, KIND_HOLD,
+    block::{BLOCK_HEAD_LEN, Block},
+    kind,
+};
 use crate::{
     batch::{BatchHeader, BatchView},
     record::{Record, RecordIter},
@@ -11,14 +15,15 @@ use crate::{
 
 pub(crate) const HOLD_HEAD_LEN: usize = 32;
 pub(crate) const ENTRY_LEN: usize = 40;
-pub(crate) const BLOCK_HEAD_LEN: usize = 13;
+pub(crate) const TABLE_ENTRY_LEN: usize = 4;
 pub(super) const ID_BASE_OWN: i64 = -1;
 /// Flags in the second byte of the flags field.
 pub(super) const HAS_KEYS: u8 = 1;
 pub(super) const ANSWERS_EARLIER: u8 = 2;
 pub(super) const HAS_REPLACED: u8 = 4;
+pub(super) const HAS_BLOCK_TABLE: u8 = 8;
 /// The due time of the entries of replaced records.
-pub(super) const NEVER: DueTime = DueTime(i64::MAX);
+pub(crate) const NEVER: DueTime = DueTime(i64::MAX);
 
 /// The entry of a held record in a HOLD frame.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -52,36 +57,6 @@ pub struct HoldFrame {
     pub is_carry: bool,
     last_offset: Offset,
     blocks: Vec<Block>,
-}
-
-/// A block of records in a HOLD frame.
-#[derive(Clone, Debug)]
-pub(crate) struct Block {
-    pub(crate) codec: u8,
-    pub(crate) crc: u32,
-    pub(crate) stored: Bytes,
-}
-
-/// The head of a block.
-#[derive(Debug)]
-pub(crate) struct BlockHead {
-    pub(crate) codec: u8,
-    pub(crate) len: usize,
-    pub(crate) crc: u32,
-}
-
-impl BlockHead {
-    /// Reads the head. The caller has checked that there are enough bytes.
-    pub(crate) fn read(b: &mut impl Buf) -> Self {
-        let codec = b.get_u8();
-        let len = b.get_u32() as usize;
-        let _raw = b.get_u32();
-        Self {
-            codec,
-            len,
-            crc: b.get_u32(),
-        }
-    }
 }
 
 impl HoldFrame {
@@ -144,7 +119,7 @@ impl HoldFrame {
             let block = usize::try_from(entry.block)
                 .ok()
                 .and_then(|i| self.blocks.get(i));
-            block.map_or(0, |block| narrow(block.stored.len()))
+            block.map_or(0, |block| block.raw_len)
         };
         let next = next.filter(|next| next.block == entry.block);
         let end = next.map_or_else(end_of_block, |next| next.position);
@@ -154,11 +129,7 @@ impl HoldFrame {
     /// Returns the record of the entry at `index`. Its timestamp is its `timestamp_delta`.
     pub fn record(&self, index: usize) -> Result<Record, FrameError> {
         let entry = self.entries.get(index).ok_or(FrameError::Entry(index))?;
-        let block = self.block_of(entry, index)?;
-        if !block.is_whole() {
-            return Err(FrameError::Block(entry.block));
-        }
-        entry.record_in(&block.stored, index)
+        entry.record_in(&self.block_of(entry, index)?, index)
     }
 
     /// Returns the records of all entries, in order. Checks each block once.
@@ -177,25 +148,29 @@ impl HoldFrame {
         entries: &'a [HoldEntry],
         first: usize,
     ) -> impl Iterator<Item = Result<Record, FrameError>> + 'a {
-        let mut checked = None;
+        let mut last: Option<(u32, Bytes)> = None;
         (first..).zip(entries).map(move |(index, entry)| {
-            let block = self.block_of(entry, index)?;
-            if checked != Some(entry.block) {
-                if !block.is_whole() {
-                    return Err(FrameError::Block(entry.block));
-                }
-                checked = Some(entry.block);
-            }
-            entry.record_in(&block.stored, index)
+            let block = match last.take() {
+                Some((number, block)) if number == entry.block => block,
+                _ => self.block_of(entry, index)?,
+            };
+            let (_, block) = last.insert((entry.block, block));
+            entry.record_in(block, index)
         })
     }
 
-    fn block_of(&self, entry: &HoldEntry, index: usize) -> Result<&Block, FrameError> {
-        let block = usize::try_from(entry.block)
-            .ok()
-            .and_then(|i| self.blocks.get(i));
-        block.ok_or(FrameError::Entry(index))
+    /// Returns the verified records of an entry's block.
+    fn block_of(&self, entry: &HoldEntry, index: usize) -> Result<Bytes, FrameError> {
+        let block = self.blocks.get(entry.block as usize);
+        let block = block.ok_or(FrameError::Entry(index))?;
+        block.records().ok_or(FrameError::Block(entry.block))
     }
+}
+
+/// Returns whether the body of a HOLD ends with the positions of its blocks.
+pub(crate) fn has_block_table(body: &[u8]) -> bool {
+    body.get(3)
+        .is_some_and(|flags| flags & HAS_BLOCK_TABLE != 0)
 }
 
 fn answer_offset(flags: u8, base: i64, answer: i64) -> Offset {
@@ -250,7 +225,7 @@ impl HoldEntry {
     }
 
     /// Returns the record as a slice of its block. `index` is the number of the entry, for errors.
-    pub(crate) fn record_in(&self, block: &Bytes, index: usize) -> Result<Record, FrameError> {
+    fn record_in(&self, block: &Bytes, index: usize) -> Result<Record, FrameError> {
         let bytes = block.slice_ref(self.bytes_in(block, index)?);
         match RecordIter::new(bytes, 1).next() {
             Some(Ok(record)) => Ok(record),
@@ -270,12 +245,6 @@ impl HoldEntry {
     }
 }
 
-impl Block {
-    pub(crate) fn is_whole(&self) -> bool {
-        self.codec == 0 && crc32c::crc32c(&self.stored) == self.crc
-    }
-}
-
 pub(crate) fn read_entry(b: &mut impl Buf, id_base: i64) -> HoldEntry {
     HoldEntry {
         id: ScheduleId(id_base.saturating_add(b.get_i64())),
@@ -291,20 +260,5 @@ fn read_blocks(b: &mut Bytes, count: u32) -> Result<Vec<Block>, FrameError> {
     if (count as usize).saturating_mul(BLOCK_HEAD_LEN) > b.remaining() {
         return Err(FrameError::Cut);
     }
-    let mut blocks = Vec::with_capacity(count as usize);
-    for _ in 0..count {
-        if b.remaining() < BLOCK_HEAD_LEN {
-            return Err(FrameError::Cut);
-        }
-        let BlockHead { codec, len, crc } = BlockHead::read(b);
-        if len > b.remaining() {
-            return Err(FrameError::Cut);
-        }
-        blocks.push(Block {
-            codec,
-            crc,
-            stored: b.split_to(len),
-        });
-    }
-    Ok(blocks)
+    (0..count).map(|_| Block::read(b)).collect()
 }

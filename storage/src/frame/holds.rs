@@ -6,11 +6,12 @@ use bytes::{BufMut, Bytes};
 
 use super::{
     FrameFormat, alone,
+    block::{BLOCK_HEAD_LEN, BlockWriter},
     hold::{
-        ANSWERS_EARLIER, BLOCK_HEAD_LEN, ENTRY_LEN, HAS_KEYS, HAS_REPLACED, HOLD_HEAD_LEN,
-        ID_BASE_OWN, NEVER,
+        ANSWERS_EARLIER, ENTRY_LEN, HAS_BLOCK_TABLE, HAS_KEYS, HAS_REPLACED, HOLD_HEAD_LEN,
+        ID_BASE_OWN, NEVER, TABLE_ENTRY_LEN,
     },
-    narrow, put_format,
+    narrow,
 };
 use crate::{
     batch::{ATTR_HIDDEN, ATTR_TRANSACTIONAL, BatchHeader, seal_header},
@@ -18,8 +19,10 @@ use crate::{
     units::{DueTime, Offset, ScheduleId, TimestampMs},
 };
 
-/// The size of a block, unless a single record is larger. To fire a record, the broker decodes its block.
-pub const BLOCK_BYTES_MAX: usize = 16 * 1024;
+/// The size of a block, unless a single record is larger. To fire a record, the broker reads its block.
+const BLOCK_BYTES_MAX: usize = 4 * 1024;
+/// The size of a block before compression. Text then takes about as much disk as an uncompressed block; smaller blocks compress badly.
+const COMPRESSED_BLOCK_BYTES_MAX: usize = 16 * 1024;
 
 /// A record to hold, before its batch has an offset.
 #[derive(Clone, Debug)]
@@ -44,6 +47,7 @@ pub struct Holds {
     replaced: Vec<(Hold, Range<usize>)>,
     /// The encoded records, one after another.
     bytes: Vec<u8>,
+    compresses: bool,
 }
 
 impl Holds {
@@ -53,6 +57,11 @@ impl Holds {
             bytes: Vec::with_capacity(bytes),
             ..Self::default()
         }
+    }
+
+    /// Lets the frame have compressed blocks. All replicas must know [`FrameFormat::Hold3`].
+    pub fn compress(&mut self) {
+        self.compresses = true;
     }
 
     /// Adds a record with its own headers, or with `headers` if they are given. Returns its encoded length.
@@ -163,33 +172,30 @@ impl Holds {
         self.entries.iter().chain(&self.replaced)
     }
 
-    fn body(&self, id_base: i64, following: &[usize], answer: Option<Offset>) -> Bytes {
+    /// Returns the number of records in each block.
+    fn blocks(&self) -> Vec<usize> {
+        let bytes_max = if self.compresses {
+            COMPRESSED_BLOCK_BYTES_MAX
+        } else {
+            BLOCK_BYTES_MAX
+        };
         let len = |(_, record): &(Hold, Range<usize>)| record.len();
         // A reader takes the size of a held record from the position of the next one in its block. So replaced records have their own blocks.
-        let mut blocks = blocks_of(self.entries.iter().map(len));
-        blocks.extend(blocks_of(self.replaced.iter().map(len)));
+        let mut blocks = blocks_of(self.entries.iter().map(len), bytes_max);
+        blocks.extend(blocks_of(self.replaced.iter().map(len), bytes_max));
+        blocks
+    }
+
+    fn body(&self, id_base: i64, following: &[usize], answer: Option<Offset>) -> Bytes {
+        let blocks = self.blocks();
         let mut body = Vec::with_capacity(
             HOLD_HEAD_LEN
                 + self.all().count() * ENTRY_LEN
-                + blocks.len() * BLOCK_HEAD_LEN
+                + blocks.len() * (BLOCK_HEAD_LEN + TABLE_ENTRY_LEN)
                 + self.bytes.len(),
         );
-        if self.entries.iter().any(|(hold, _)| hold.repeats) {
-            put_format(&mut body, FrameFormat::Hold2);
-        } else {
-            put_format(&mut body, FrameFormat::Hold1);
-        }
-        let mut entries = self.entries.iter();
-        let has_keys = entries.any(|(hold, _)| hold.schedule_key.is_some());
-        if let Some(flags) = body.last_mut() {
-            *flags |= if has_keys { HAS_KEYS } else { 0 };
-            *flags |= answer.map_or(0, |_| ANSWERS_EARLIER);
-            *flags |= if self.replaced.is_empty() {
-                0
-            } else {
-                HAS_REPLACED
-            };
-        }
+        // The format depends on the blocks, and is written last.
+        body.put_u32(0);
         body.put_u32(narrow(following.iter().sum()));
         body.put_u16(u16::try_from(following.len()).unwrap_or(u16::MAX));
         body.put_u16(0);
@@ -197,9 +203,9 @@ impl Holds {
         body.put_i64(id_base);
         body.put_u32(narrow(blocks.len()));
         let mut entries = self.all();
-        for (number, block) in blocks.iter().enumerate() {
+        for (number, count) in blocks.iter().enumerate() {
             let mut position = 0;
-            for (hold, record) in entries.by_ref().take(block.len()) {
+            for (hold, record) in entries.by_ref().take(*count) {
                 body.put_i64(i64::from(hold.offset_delta));
                 body.put_i64(hold.due.0);
                 body.put_i64(hold.created.0);
@@ -210,40 +216,64 @@ impl Holds {
             }
         }
         let mut entries = self.all();
-        for block in blocks {
-            let head_at = body.len();
-            body.put_bytes(0, BLOCK_HEAD_LEN);
-            for (_, record) in entries.by_ref().take(block.len()) {
-                body.put_slice(self.bytes.get(record.clone()).unwrap_or_default());
-            }
-            if let Some((mut head, stored)) = body
-                .get_mut(head_at..)
-                .and_then(|block| block.split_at_mut_checked(BLOCK_HEAD_LEN))
-            {
-                head.put_u8(0);
-                head.put_u32(narrow(stored.len()));
-                head.put_u32(narrow(stored.len()));
-                head.put_u32(crc32c::crc32c(stored));
-            }
+        let mut writer = BlockWriter::new(self.compresses);
+        let mut positions = Vec::with_capacity(blocks.len());
+        for count in &blocks {
+            positions.push(narrow(body.len()));
+            let records = entries.by_ref().take(*count);
+            let records = records.filter_map(|(_, record)| self.bytes.get(record.clone()));
+            writer.write(records, &mut body);
+        }
+        for position in positions.iter().skip(1) {
+            body.put_u32(*position);
+        }
+        let flags = [
+            (
+                HAS_KEYS,
+                self.iter().any(|(hold, _)| hold.schedule_key.is_some()),
+            ),
+            (ANSWERS_EARLIER, answer.is_some()),
+            (HAS_REPLACED, !self.replaced.is_empty()),
+            (HAS_BLOCK_TABLE, blocks.len() > 1),
+        ];
+        let flags = flags
+            .iter()
+            .filter(|(_, is_set)| *is_set)
+            .map(|(flag, _)| flag)
+            .sum();
+        let (kind, version) = self.format(writer.has_compressed).kind_and_version();
+        if let Some(start) = body.first_chunk_mut() {
+            *start = [kind, version, 0, flags];
         }
         body.into()
     }
+
+    /// Returns the oldest format that can have these records.
+    fn format(&self, has_compressed_block: bool) -> FrameFormat {
+        if has_compressed_block {
+            FrameFormat::Hold3
+        } else if self.iter().any(|(hold, _)| hold.repeats) {
+            FrameFormat::Hold2
+        } else {
+            FrameFormat::Hold1
+        }
+    }
 }
 
-/// Distributes records over blocks: as many as fit, in order. A record that is larger than a block has its own.
-fn blocks_of(lens: impl Iterator<Item = usize>) -> Vec<Range<usize>> {
-    let mut blocks: Vec<Range<usize>> = Vec::new();
+/// Distributes records over blocks: as many as fit, in order. A record that is larger than a block has its own. Returns the number in each block.
+fn blocks_of(lens: impl Iterator<Item = usize>, bytes_max: usize) -> Vec<usize> {
+    let mut counts = Vec::new();
     let mut bytes = 0;
-    for (index, len) in lens.enumerate() {
-        if let Some(block) = blocks.last_mut()
-            && bytes + len <= BLOCK_BYTES_MAX
+    for len in lens {
+        if let Some(count) = counts.last_mut()
+            && bytes + len <= bytes_max
         {
-            block.end = index + 1;
+            *count += 1;
             bytes += len;
         } else {
-            blocks.push(index..index + 1);
+            counts.push(1);
             bytes = len;
         }
     }
-    blocks
+    counts
 }

@@ -3,9 +3,9 @@
 //! A hidden frame is a v2 batch with attribute bit 14. Its body begins with
 //! ```text
 //! 0  kind      u8   1 HOLD, 2 CANCEL, 3 FORGET, 4 COMMANDS
-//! 1  version   u8   1; of CANCEL 2; of a HOLD with an occurrence of a schedule 2
+//! 1  version   u8   1; of CANCEL 2; of a HOLD with an occurrence of a schedule 2, with a compressed block 3
 //! 2  flags     u16  of HOLD: bit 0, a record has a schedule key; bit 1, `answer_offset` is an offset of the log; bit 2, the last
-//!                   entries are replaced records; else 0
+//!                   entries are replaced records; bit 3, the body ends with a table of blocks; else 0
 //! ```
 //! **HOLD** is the first frame of a unit: the frames of one produced batch, which are appended together and never split. Its batch header has the
 //! base offset, `lastOffsetDelta`, producer id, epoch, base sequence and timestamps of the produced batch. Only this header has the number of offsets
@@ -21,10 +21,11 @@
 //! 32  entries, 40 bytes each:
 //!       id_delta  i64 | due i64 | created i64 | original_delta i64 (original offset less id base)
 //!       | block u32 | position u32 (in the uncompressed block)
-//!     blocks: codec u8 | stored u32 | raw u32 | crc32c of the stored bytes u32 | the stored bytes
+//!     blocks: codec u8 (0 none, 4 zstd) | stored u32 | raw u32 | crc32c of the stored bytes u32 | the stored bytes
+//!     table of blocks: the position in the body of each block but the first, u32 each. Release 0.3.0 neither writes nor reads it
 //! ```
-//! A block has v2 records (see [`crate::record`]). Their `timestampDelta` counts from 0, so it is the record's timestamp. A block has at most 16 KiB,
-//! unless a single record is larger, so that little must be decoded to deliver a record.
+//! A block has v2 records (see [`crate::record`]). Their `timestampDelta` counts from 0, so it is the record's timestamp. A block has at most 4 KiB,
+//! unless a single record is larger, so that little must be read to deliver a record. It has up to 16 KiB before compression, and in release 0.3.0.
 //! If several records of a batch have the same schedule key, the last one replaces the others. Replaced records with a message id are the
 //! last entries of the HOLD, with the largest possible due time and in blocks of their own. They are never delivered, but a resent record
 //! with their message id is a duplicate. Such an entry also keeps the schedule key that an overdue record of the unit has lost.
@@ -57,6 +58,7 @@
 //!       | length u16, the schedule key (empty: a cancel by id)
 //! ```
 
+mod block;
 mod cancel;
 mod commands;
 mod forget;
@@ -66,15 +68,19 @@ mod holds;
 use bytes::{Buf, BufMut, Bytes};
 use thiserror::Error;
 
-pub(crate) use self::hold::{
-    BLOCK_HEAD_LEN, Block, BlockHead, ENTRY_LEN, HOLD_HEAD_LEN, HoldHead, answer, read_entry,
+pub(crate) use self::{
+    block::{BLOCK_HEAD_LEN, Block},
+    hold::{
+        ENTRY_LEN, HOLD_HEAD_LEN, HoldHead, NEVER, TABLE_ENTRY_LEN, answer, has_block_table,
+        read_entry,
+    },
 };
 pub use self::{
     cancel::{CancelAction, CancelEntry, CancelFrame},
     commands::{CancelTarget, Command, CommandsFrame, HeldKind, Successor},
     forget::ForgetFrame,
     hold::{HoldEntry, HoldFrame},
-    holds::{BLOCK_BYTES_MAX, Hold, Holds},
+    holds::{Hold, Holds},
 };
 use crate::{
     batch::{ATTR_HIDDEN, BatchHeader, seal_header},
@@ -96,6 +102,8 @@ pub enum FrameFormat {
     Hold1,
     /// HOLD, version 2. It has the layout of version 1, and an occurrence of a schedule. An earlier release would end the schedule.
     Hold2,
+    /// HOLD, version 3. It has the layout of version 1, and a compressed block. An earlier release would take that block for damage.
+    Hold3,
     /// CANCEL, version 1: without due times.
     Cancel1,
     /// CANCEL, version 2.
@@ -108,9 +116,10 @@ pub enum FrameFormat {
 
 impl FrameFormat {
     /// The formats that this release reads.
-    pub const ALL: [Self; 6] = [
+    pub const ALL: [Self; 7] = [
         Self::Hold1,
         Self::Hold2,
+        Self::Hold3,
         Self::Cancel1,
         Self::Cancel2,
         Self::Forget1,
@@ -121,6 +130,7 @@ impl FrameFormat {
         match self {
             Self::Hold1 => (KIND_HOLD, 1),
             Self::Hold2 => (KIND_HOLD, 2),
+            Self::Hold3 => (KIND_HOLD, 3),
             Self::Cancel1 => (KIND_CANCEL, 1),
             Self::Cancel2 => (KIND_CANCEL, 2),
             Self::Forget1 => (KIND_FORGET, 1),
@@ -385,6 +395,36 @@ mod tests {
     }
 
     #[test]
+    fn compressed_records_are_read_back_with_their_sizes() {
+        let sizes: Vec<_> = (0..100)
+            .map(|delta| (delta, 1_000))
+            .chain([(100, 40_000)])
+            .collect();
+        let (mut holds, records) = holds(&sizes);
+        let (_, plain) = holds.encode(&original(101), &[], None);
+        holds.compress();
+        let (header, body) = holds.encode(&original(101), &[], None);
+        assert_eq!(read_format(&mut &plain[..]), Ok(FrameFormat::Hold1));
+        assert_eq!(read_format(&mut &body[..]), Ok(FrameFormat::Hold3));
+        assert!(body.len() < plain.len() / 10);
+        let frame = HoldFrame::parse(&stored_at(0, header, &body))
+            .unwrap()
+            .unwrap();
+        for (i, record) in records.iter().enumerate() {
+            assert_eq!(frame.record_len(i) as usize, record.encoded_len());
+        }
+        assert_eq!(frame.records().collect::<Result<Vec<_>, _>>(), Ok(records));
+    }
+
+    #[test]
+    fn a_record_that_compression_would_enlarge_is_stored_as_it_is() {
+        let (mut holds, _) = holds(&[(0, 1)]);
+        let plain = holds.encode(&original(1), &[], None);
+        holds.compress();
+        assert_eq!(holds.encode(&original(1), &[], None), plain);
+    }
+
+    #[test]
     fn a_damaged_block_is_named() {
         let (header, body) = holds(&[(0, 10)]).0.encode(&original(1), &[], None);
         let mut body = body.to_vec();
@@ -433,12 +473,12 @@ mod tests {
             attributes: ATTR_HIDDEN,
             ..original(0)
         };
-        let view = stored_at(0, header, &Bytes::from_static(&[1, 3, 0, 0, 0, 0]));
+        let view = stored_at(0, header, &Bytes::from_static(&[1, 4, 0, 0, 0, 0]));
         assert_eq!(
             HoldFrame::parse(&view).unwrap_err(),
             FrameError::Unknown {
                 kind: 1,
-                version: 3
+                version: 4
             }
         );
     }
@@ -447,7 +487,7 @@ mod tests {
         #[test]
         fn any_body_reads_or_refuses_without_panic(
             kind in 0u8..6,
-            version in 1u8..4,
+            version in 1u8..5,
             body in proptest::collection::vec(any::<u8>(), 0..200),
             count in any::<i32>(),
         ) {

@@ -61,7 +61,7 @@ pub use log::{Log, LogOptions};
 pub use offsets::Offsets;
 pub use read::estimate::Estimate;
 pub use read::scrub::FoundDamage;
-pub use read::stored_hold::{HoldReadError, StoredHold};
+pub use read::stored_hold::{HoldReadError, StoredHold, StoredRecord};
 pub use read::walk::AppendTime;
 pub use read::{Batches, Chunk, FileSlice, ReadResult, ReadUpTo, StoredFrame};
 pub use recovery::RecoveryReport;

@@ -138,7 +138,7 @@ const fn of_frame(format: FrameFormat) -> Level {
             Level::FIRST
         }
         FrameFormat::Hold2 => Level::SCHEDULES,
-        FrameFormat::Commands1 => Level::CANCELS,
+        FrameFormat::Hold3 | FrameFormat::Commands1 => Level::CANCELS,
     }
 }
 
@@ -147,7 +147,10 @@ const _: () = {
     while let [format, others @ ..] = formats {
         assert!(
             of_frame(*format).0 == Level::FIRST.0
-                || matches!(format, FrameFormat::Hold2 | FrameFormat::Commands1),
+                || matches!(
+                    format,
+                    FrameFormat::Hold2 | FrameFormat::Hold3 | FrameFormat::Commands1
+                ),
             "no writer of frames checks the level of the cluster; add that check for this format"
         );
         formats = others;

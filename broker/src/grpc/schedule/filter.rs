@@ -69,6 +69,11 @@ impl Filter {
         self.content != Wanted::default() || self.is_recurring
     }
 
+    /// Whether the filter selects the records of one key.
+    pub(super) fn has_key(&self) -> bool {
+        self.content.key.is_some()
+    }
+
     pub(super) fn fits(&self, held: &HeldRecord) -> bool {
         (self.after..self.before).contains(&held.due)
             && (!self.is_recurring || held.repeats())

@@ -15,6 +15,7 @@ pub(super) mod placement;
 pub(super) mod record_name;
 mod recurrence;
 mod search;
+mod searched_page;
 
 use std::{collections::HashMap, pin::Pin, sync::Arc};
 

@@ -11,7 +11,7 @@ use proto::admin::v1 as pb;
 use scheduler::ENDED;
 use storage::units::{DueTime, ScheduleId};
 
-use super::filter::Filter;
+use super::{filter::Filter, searched_page};
 use crate::grpc::{
     conversions::timestamp,
     names::scheduled_message,
@@ -30,16 +30,32 @@ pub(super) fn page(
     with_values: bool,
 ) -> Result<Page, HeldError> {
     let held = || filter.partitions.iter().map(|partition| partition.held());
-    let page = firing_order::page(held(), from, filter.before, size)?;
-    let (entries, mut next, _) = page;
-    let mut loaders: Vec<_> = held().map(Loader::new).collect();
+    let (mut entries, mut next, _) = firing_order::page(held(), from, filter.before, size)?;
+    // Later pages do not search: a key with many records would read the logs once for each page.
+    if filter.has_key()
+        && from == Position::at(filter.after)
+        && next.is_some()
+        && let Some(searched) = searched_page::first_page(filter, size)
+    {
+        (entries, next) = searched;
+    }
+    let mut timers = vec![Vec::new(); filter.partitions.len()];
+    for (_, which, entry) in &entries {
+        if let Some(timers) = timers.get_mut(*which) {
+            timers.push(*entry);
+        }
+    }
+    let records = held()
+        .zip(&timers)
+        .map(|(held, timers)| Loader::new(held).load_all(timers));
+    let mut records: Vec<_> = records.collect();
     let mut found = Vec::new();
     let mut bytes = 0;
     for (at, which, entry) in entries {
-        let Some(loader) = loaders.get_mut(which) else {
+        let Some(loaded) = records.get_mut(which).and_then(Iterator::next) else {
             continue;
         };
-        let message = match loader.load(&entry) {
+        let message = match loaded {
             Ok(held) => held
                 .filter(|held| filter.fits(held))
                 .map(|held| message(topic, at.partition, &held, with_values)),

@@ -1,7 +1,9 @@
 //! Finds frames, and verifies their offsets. No checksum covers the base offset of a frame, but offsets have no gaps: they follow from a start
 //! that the index has, and from the frames in between.
 
-use super::{corrupt, header_with_body_at, load, verify_base};
+use bytes::Bytes;
+
+use super::{corrupt, header_with_body_at, load, parse_header, verify_base};
 use crate::{
     batch::BatchHeader,
     frame::UnitHead,
@@ -11,6 +13,31 @@ use crate::{
     },
     units::Offset,
 };
+
+/// If two index entries are at most this far apart, the frames between them are small. One read of all costs less than one for each header.
+const SMALL_FRAMES_BYTES_MAX: usize = 8 << 10;
+
+/// A frame that has a wanted offset.
+#[derive(Debug)]
+pub(super) struct FoundFrame {
+    pub(super) position: u64,
+    pub(super) header: BatchHeader,
+    /// The bytes of the frame with its header, if the search has read them. They are not verified.
+    pub(super) bytes: Option<Bytes>,
+}
+
+/// Returns where the search for an offset begins: the position and the offset of a unit, and how many bytes of small frames follow from there.
+/// Returns `None` if the segment does not have the offset.
+pub(super) fn search_start(segment: &Segment, offset: Offset) -> Option<((u64, Offset), usize)> {
+    let index = segment.index.read();
+    if !(index.first_offset..index.next_offset).contains(&offset) {
+        return None;
+    }
+    let start = index.start_for_offset(offset);
+    let len = usize::try_from(index.next_start_behind(start.0).saturating_sub(start.0)).ok();
+    let small_len = len.filter(|len| *len <= SMALL_FRAMES_BYTES_MAX);
+    Some((start, small_len.unwrap_or(0)))
+}
 
 /// The offsets between two frames.
 #[derive(Clone, Copy, Debug)]
@@ -121,6 +148,8 @@ pub(super) struct Frames<'a> {
     position: u64,
     /// It is unknown behind damage.
     sequence: Option<Sequence>,
+    /// Bytes of the segment that are read already, and their position.
+    buffer: (u64, Vec<u8>),
 }
 
 impl<'a> Frames<'a> {
@@ -135,23 +164,41 @@ impl<'a> Frames<'a> {
             segment,
             position,
             sequence: Some(Sequence::at(offset)),
+            buffer: (position, Vec::new()),
         }
     }
 
-    /// Returns the position and the header of the first frame that has `offset`; `None` if the segment does not have it.
+    /// Returns the first frame that has `offset`; `None` if the segment does not have it.
     pub(super) fn find(
         segment: &'a Segment,
         offset: Offset,
-    ) -> Result<Option<(u64, BatchHeader)>, ReadError> {
-        let start = {
-            let index = segment.index.read();
-            if !(index.first_offset..index.next_offset).contains(&offset) {
-                return Ok(None);
-            }
-            index.start_for_offset(offset)
+    ) -> Result<Option<FoundFrame>, ReadError> {
+        let Some((start, small_len)) = search_start(segment, offset) else {
+            return Ok(None);
         };
-        let found = Self::new(segment, start).next_where(|_, last| last >= offset)?;
-        Ok(Some(found).filter(|(_, header)| header.base_offset <= offset.0))
+        let mut frames = Self::new(segment, start);
+        if small_len > 0 {
+            // A bad sector of another frame must not fail the search, which then reads each header alone.
+            let read = segment.file.read_vec(small_len, start.0);
+            frames.buffer.1 = read.unwrap_or_default();
+        }
+        let (position, header) = frames.next_where(|_, last| last >= offset)?;
+        let bytes = frames.buffered(position).get(..header.total_len());
+        let found = FoundFrame {
+            position,
+            header,
+            bytes: bytes.map(Bytes::copy_from_slice),
+        };
+        Ok((header.base_offset <= offset.0).then_some(found))
+    }
+
+    /// Returns the bytes from a position on that are read already.
+    fn buffered(&self, position: u64) -> &[u8] {
+        let (start, bytes) = &self.buffer;
+        let from = position
+            .checked_sub(*start)
+            .and_then(|from| usize::try_from(from).ok());
+        from.and_then(|from| bytes.get(from..)).unwrap_or_default()
     }
 
     /// Returns the header at a position that lies behind those of earlier calls.
@@ -190,7 +237,10 @@ impl<'a> Frames<'a> {
                 (self.position, self.sequence) = (damage.end, None);
                 continue;
             }
-            let (stored, body) = header_with_body_at(self.segment, position)?;
+            let (stored, body) = match self.buffered(position).first_chunk() {
+                Some(bytes) => parse_header(self.segment, position, bytes)?,
+                None => header_with_body_at(self.segment, position)?,
+            };
             let base = Offset(stored.base_offset);
             let sequence = self.sequence.get_or_insert(Sequence::at(base));
             let expected = sequence.expected();

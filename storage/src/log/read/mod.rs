@@ -7,24 +7,21 @@ mod frames;
 mod records_left;
 mod result;
 pub(super) mod scrub;
+mod stored_frame;
 pub(super) mod stored_hold;
 pub(super) mod walk;
 
-use std::{
-    io,
-    ops::ControlFlow,
-    sync::{Arc, Weak},
-};
+use std::{ops::ControlFlow, sync::Arc};
 
 use bytes::Bytes;
 
-use self::frames::{Frames, next_base, verify_offsets};
+use self::frames::{FoundFrame, Frames, next_base, verify_offsets};
 pub use self::{
     batches::Batches,
     result::{Chunk, FileSlice, ReadResult},
+    stored_frame::StoredFrame,
 };
 use super::{
-    commit::tail_copies::SegmentPlace,
     error::ReadError,
     log::Log,
     offsets::{Committed, Offsets},
@@ -56,46 +53,6 @@ impl Offsets {
             ReadUpTo::Stable => self.visible_stable,
             ReadUpTo::All => self.high_watermark,
         }
-    }
-}
-
-/// A frame in a segment file, of which only the header was read. Its segment can be removed while it exists.
-#[derive(Clone, Debug)]
-pub struct StoredFrame {
-    /// Its header.
-    pub header: BatchHeader,
-    position: u64,
-    segment: Weak<Segment>,
-    segment_first_offset: Offset,
-}
-
-impl StoredFrame {
-    /// Returns the number of bytes behind the header.
-    pub fn body_len(&self) -> usize {
-        self.header.total_len() - HEADER_LEN
-    }
-
-    /// Whether the segment was removed.
-    pub fn is_gone(&self) -> bool {
-        self.segment.strong_count() == 0
-    }
-
-    /// Returns the position of a byte of the body.
-    pub(super) fn place_of(&self, from: usize) -> SegmentPlace {
-        SegmentPlace {
-            segment: self.segment_first_offset,
-            position: self.position + (HEADER_LEN + from) as u64,
-        }
-    }
-
-    /// Fills `buf` with the body's bytes from `from` on, without verifying a checksum. Fails if the body ends before, or the segment was removed.
-    pub fn read_exact_at(&self, buf: &mut [u8], from: usize) -> io::Result<()> {
-        if from.saturating_add(buf.len()) > self.body_len() {
-            return Err(io::ErrorKind::UnexpectedEof.into());
-        }
-        let segment = self.segment.upgrade().ok_or(io::ErrorKind::NotFound)?;
-        let at = self.position + (HEADER_LEN + from) as u64;
-        segment.read_exact_at(buf, at)
     }
 }
 
@@ -208,32 +165,21 @@ impl Log {
     /// Frames above the high watermark are found, too. After a kill, a replica begins with the high watermark of its last checkpoint, and
     /// frames above it can be committed.
     pub fn batch_at(&self, offset: Offset) -> Result<Option<BatchView>, ReadError> {
-        self.with_frame_at(offset, |segment, position, header| {
-            load(segment, position, &header)
+        self.with_frame_at(offset, |segment, found| match found.bytes {
+            Some(bytes) => parse_verified(segment, found.position, bytes),
+            None => load(segment, found.position, &found.header),
         })
     }
 
-    /// Returns the frame that has `offset`, like [`Self::batch_at`], but reads only its header.
-    pub fn frame_at(&self, offset: Offset) -> Result<Option<StoredFrame>, ReadError> {
-        self.with_frame_at(offset, |segment, position, header| {
-            Ok(StoredFrame {
-                header,
-                position,
-                segment: Arc::downgrade(segment),
-                segment_first_offset: segment.first_offset,
-            })
-        })
-    }
-
-    /// Calls `read` with the segment, the position and the header of the frame that has `offset`.
+    /// Calls `read` with the frame that has `offset`, and with its segment.
     fn with_frame_at<T>(
         &self,
         offset: Offset,
-        read: impl FnOnce(&Arc<Segment>, u64, BatchHeader) -> Result<T, ReadError>,
+        read: impl FnOnce(&Arc<Segment>, FoundFrame) -> Result<T, ReadError>,
     ) -> Result<Option<T>, ReadError> {
         for segment in self.segments_from(offset).iter() {
-            if let Some((position, header)) = Frames::find(segment, offset)? {
-                return read(segment, position, header).map(Some);
+            if let Some(found) = Frames::find(segment, offset)? {
+                return read(segment, found).map(Some);
             }
         }
         Ok(None)
@@ -404,22 +350,28 @@ fn header_with_body_at(
     segment: &Segment,
     position: u64,
 ) -> Result<(BatchHeader, [u8; UnitHead::LEN]), ReadError> {
-    let (size, next_offset) = {
-        let index = segment.index.read();
-        (index.size, index.next_offset)
-    };
-    let misfit = || {
-        let why = "the batch's length or offsets do not fit the segment";
-        corrupt(segment, position, why.into())
-    };
+    let size = segment.index.read().size;
     if position + HEADER_LEN as u64 > size {
-        return Err(misfit());
+        return Err(misfit(segment, position));
     }
     let mut bytes = [0; HEADER_LEN + UnitHead::LEN];
     let len = usize::try_from(size - position).map_or(bytes.len(), |left| left.min(bytes.len()));
     segment.read_exact_at(bytes.split_at_mut(len).0, position)?;
+    parse_header(segment, position, &bytes)
+}
+
+/// Does the work of [`header_with_body_at`] for bytes that are read already.
+fn parse_header(
+    segment: &Segment,
+    position: u64,
+    bytes: &[u8; HEADER_LEN + UnitHead::LEN],
+) -> Result<(BatchHeader, [u8; UnitHead::LEN]), ReadError> {
     let header =
-        BatchHeader::parse(&bytes).map_err(|e| corrupt(segment, position, e.to_string()))?;
+        BatchHeader::parse(bytes).map_err(|e| corrupt(segment, position, e.to_string()))?;
+    let (size, next_offset) = {
+        let index = segment.index.read();
+        (index.size, index.next_offset)
+    };
     let fits = position + header.total_len() as u64 <= size
         && header.base_offset >= segment.first_offset.0
         && header.last_offset_delta >= 0
@@ -428,8 +380,13 @@ fn header_with_body_at(
     if fits {
         Ok((header, body))
     } else {
-        Err(misfit())
+        Err(misfit(segment, position))
     }
+}
+
+fn misfit(segment: &Segment, position: u64) -> ReadError {
+    let why = "the batch's length or offsets do not fit the segment";
+    corrupt(segment, position, why.into())
 }
 
 /// Fails unless the frame at a position begins with the offset that follows from the index and the frames before it.

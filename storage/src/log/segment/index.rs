@@ -178,6 +178,16 @@ impl SegmentIndex {
         Some((entry.position.into(), offset))
     }
 
+    /// Returns the position of the first index entry behind `position`; the size of the segment if there is none.
+    pub(crate) fn next_start_behind(&self, position: u64) -> u64 {
+        let after = self
+            .entries
+            .partition_point(|e| u64::from(e.position) <= position);
+        self.entries
+            .get(after)
+            .map_or(self.size, |e| e.position.into())
+    }
+
     /// Returns the known positions of batches behind `position`, in order.
     pub(crate) fn batches_after(&self, position: u64) -> Vec<u64> {
         let indexed = self.entries.iter().map(|entry| u64::from(entry.position));

@@ -222,8 +222,7 @@ fn same_in_last(log: &Log, body: &[u8]) -> Option<CopiedBytes> {
         Some((at, len))
     };
     let last = log.frame_at(Offset(ends(log)[2] - 1)).ok()??;
-    let mut earlier = vec![0; last.body_len()];
-    last.read_exact_at(&mut earlier, 0).ok()?;
+    let earlier = last.read(0..last.body_len()).ok()?;
     let ((at, len), (from, most)) = (run(body)?, run(&earlier)?);
     Some(CopiedBytes {
         at,

@@ -35,6 +35,7 @@ mod segments;
 mod sequence_gaps;
 mod start_anew;
 mod state;
+mod stored_hold;
 mod torn_tail;
 mod transactions;
 mod truncate;

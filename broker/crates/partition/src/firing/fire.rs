@@ -13,10 +13,10 @@ use recurrence::{COUNTED_MAX, Missed, Occurrence, Zones};
 use scheduler::TimerEntry;
 use storage::{
     batch::{ATTR_FIRE, ATTR_LOG_APPEND_TIME, BatchHeader, HEADER_LEN, MAGIC_V2, seal_header},
-    frame::{CancelAction, HoldEntry},
-    log::{CopiedBytes, Frame, SegmentPlace},
+    frame::CancelAction,
+    log::{CopiedBytes, Frame, SegmentPlace, StoredRecord},
     record::{RecordError, RecordRef, put_header},
-    units::{DueTime, ScheduleId, TimestampMs},
+    units::{DueTime, TimestampMs},
 };
 
 use crate::held::{
@@ -76,8 +76,6 @@ pub struct Fire {
     searches: u64,
     /// Due records that did not fit.
     pub left: Vec<TimerEntry>,
-    /// The schedule keys that have no held record any more.
-    pub keys: Vec<(Bytes, ScheduleId)>,
     /// Records that cannot be fired.
     pub failed: Vec<(TimerEntry, HoldError)>,
 }
@@ -109,15 +107,16 @@ pub struct FireRules<'a> {
 pub fn build(
     held: &HeldRecords,
     holds: &mut HoldCache,
-    due: Vec<TimerEntry>,
+    due: &[TimerEntry],
     rules: FireRules<'_>,
 ) -> Fire {
     let mut fire = Fire {
         fired: Vec::with_capacity(due.len()),
         ..Fire::default()
     };
-    let mut body = FireBody::with_room_for(&due);
-    for entry in due {
+    let mut body = FireBody::with_room_for(due);
+    let mut records = holds.read_all(held, due);
+    for &entry in due {
         let bytes = body.bytes.len().max(fire.own.hold_bytes());
         let is_full = bytes > 0 && bytes + entry.place.bytes as usize + GROWN_BY > FIRE_BYTES_MAX;
         // After the first record that does not fit, smaller ones must wait, too: they would overtake it.
@@ -126,10 +125,10 @@ pub fn build(
             fire.left.push(entry);
             continue;
         }
-        let added = holds.read(held, &entry).and_then(|(hold, stored, place)| {
-            fire.add(&mut body, (&hold, &entry), (stored, place), rules)
-        });
-        match added {
+        let Some(stored) = records.next() else {
+            break;
+        };
+        match stored.and_then(|stored| fire.add(&mut body, &entry, &stored, rules)) {
             Ok(true) => fire.fired.push(entry),
             Ok(false) => fire.dropped.push(entry),
             Err(error) => fire.failed.push((entry, error)),
@@ -144,19 +143,19 @@ pub fn build(
 }
 
 impl Fire {
-    /// Adds the record that the bytes of `stored` begin with. Returns whether it is delivered.
+    /// Adds the record of a timer. Returns whether it is delivered.
     fn add(
         &mut self,
         body: &mut FireBody,
-        (hold, entry): (&HoldEntry, &TimerEntry),
-        (stored, place): (&[u8], SegmentPlace),
+        entry: &TimerEntry,
+        stored: &StoredRecord,
         rules: FireRules<'_>,
     ) -> Result<bool, HoldError> {
         let damaged =
             |_: RecordError| HoldError::damaged(entry.place.hold, entry.place.index as usize);
-        let record = RecordRef::read(stored).map_err(damaged)?;
+        let record = RecordRef::read(&stored.bytes).map_err(damaged)?;
         let (key, has_conditions) = body.keep_headers(&record, false).map_err(damaged)?;
-        let (mut is_delivered, mut is_last) = (true, true);
+        let mut is_delivered = true;
         if has_conditions {
             let due = entry.key.due.0;
             let now = rules.wall.0.max(due);
@@ -190,7 +189,6 @@ impl Fire {
                 self.missed += step.missed;
                 self.searches += step.missed.min(COUNTED_MAX);
                 is_delivered = step.delivered.is_some();
-                is_last = step.next.is_none() && ended.is_none();
             } else if let Ok(Some(deadline)) = parsed.deadline() {
                 is_delivered = deadline >= expires_before;
                 if is_delivered {
@@ -201,11 +199,8 @@ impl Fire {
                 }
             }
         }
-        if let Some(key) = key.filter(|_| is_last) {
-            self.keys.push((Bytes::copy_from_slice(key), hold.id));
-        }
         if is_delivered {
-            body.push(hold, entry, (&record, place), rules);
+            body.push(entry, stored, &record, rules);
         }
         Ok(is_delivered)
     }
@@ -283,15 +278,15 @@ impl FireBody {
     /// Adds a record with the headers that were kept and added.
     fn push(
         &mut self,
-        hold: &HoldEntry,
         entry: &TimerEntry,
-        (record, place): (&RecordRef<'_>, SegmentPlace),
+        stored: &StoredRecord,
+        record: &RecordRef<'_>,
         rules: FireRules<'_>,
     ) {
         let due = entry.key.due.0;
         self.add_number(DUE_AT, due);
-        self.add_number(SCHEDULE_ID, hold.id.0);
-        self.add_number(CREATED_AT, hold.created.0);
+        self.add_number(SCHEDULE_ID, stored.entry.id.0);
+        self.add_number(CREATED_AT, stored.entry.created.0);
         let late = rules.now.0.saturating_sub(due) > LATE_MS;
         let timestamp = if late || rules.log_append_time {
             rules.now.0
@@ -309,14 +304,14 @@ impl FireBody {
             (self.header_count, &self.headers),
             &mut self.bytes,
         );
-        self.copied.push(CopiedBytes {
+        self.copied.extend(stored.place.map(|place| CopiedBytes {
             at,
             len: record.key_and_value.len(),
             from: SegmentPlace {
                 position: place.position + record.key_and_value_at as u64,
                 ..place
             },
-        });
+        }));
         self.count += 1;
     }
 

@@ -4,13 +4,13 @@
 //! The loop waits until these are committed, sleeps until shortly before the first one is due, and appends FIRE frames.
 //! [`super::show_loop`] makes them visible when they are due.
 
+mod events;
 mod inbox;
 mod write;
 
 use std::{
     collections::{HashMap, HashSet},
     sync::Arc,
-    time::Duration,
 };
 
 use futures::{FutureExt, StreamExt, future::BoxFuture, stream::FuturesUnordered};
@@ -18,57 +18,30 @@ use scheduler::{Clock, NextDue, TimingWheel};
 use storage::units::{LeaderEpoch, PartitionKey, TimestampMs};
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
-use tracing::error;
 
 use super::{
-    fair_queue::FairQueue, fire::FIRE_BYTES_MAX, fired_ahead::FiredFrame, lead_time::FireTime,
-    show_loop::ShowHandle, wall_timer::WallTimer,
+    fair_queue::FairQueue, fire::FIRE_BYTES_MAX, lead_time::FireTime, show_loop::ShowHandle,
+    wall_timer::WallTimer,
 };
-use crate::{
-    Partition,
-    held::{RecoveryError, hold_cache::HoldCache},
-};
+use crate::{Partition, held::hold_cache::HoldCache};
 
 /// The most records that a partition fires in its turn. This limits the memory of a burst, and other partitions need not wait long.
 const RECORDS_PER_TURN_MAX: usize = 2_000;
 /// The longest sleep, in milliseconds. Then the clock is read again: it may have been set, or the machine suspended.
 const SLEEP_MS_MAX: i64 = 1_000;
-/// A partition that could not append (disk full, too few replicas, no lease) is tried again after this.
-const RETRY_AFTER: Duration = Duration::from_secs(1);
-
-/// Records that lie on a bad sector are read again after this time.
-const READ_AGAIN_AFTER: Duration = Duration::from_mins(1);
-
 /// The approximate number of bytes that a turn appends. Then other tasks of the runtime run.
 pub(super) const BYTES_PER_TURN: usize = 4 * FIRE_BYTES_MAX;
 /// The bytes of HOLD frames that all loops keep in memory.
 const HOLDS_BYTES_MAX: usize = 8 << 20;
 
-pub use self::inbox::FireHandle;
-use self::inbox::Inbox;
+pub use self::inbox::{FireHandle, Urgency};
+use self::{events::Event, inbox::Inbox};
 
 /// A partition in one leader epoch. An event of an earlier epoch must not keep the partition waiting in a later one.
 type EpochKey = (PartitionKey, LeaderEpoch);
 
 fn epoch_key(partition: &Partition) -> EpochKey {
     (partition.key, partition.leader_epoch())
-}
-
-/// An event that the loop waits for, besides due times.
-enum Event {
-    /// The oldest uncommitted records of a partition are committed, or never will be (false).
-    Committed(Arc<Partition>, EpochKey, bool),
-    /// A FIRE frame is committed, so its records are visible; or it never will be.
-    Fired {
-        frame: FiredFrame,
-        committed: bool,
-        /// Whether the frame was appended in time. Then its records can only be late because the disk is slow.
-        by_disk: bool,
-    },
-    /// It is time to try a partition again.
-    Retry(Arc<Partition>, EpochKey),
-    /// It is time to read records again that the disk did not return.
-    RetryUnreadable(Arc<Partition>, EpochKey),
 }
 
 /// A partition with committed held records.
@@ -113,6 +86,8 @@ pub struct FireLoop {
     /// Partitions with a limit whose last turn has dropped records.
     dropping: HashSet<PartitionKey>,
     events: FuturesUnordered<BoxFuture<'static, Event>>,
+    /// Whether a `Poll` is to come.
+    is_polling: bool,
     show: ShowHandle,
     holds: HoldCache,
     queue: FairQueue,
@@ -146,6 +121,7 @@ impl FireLoop {
             unreadable: HashSet::new(),
             dropping: HashSet::new(),
             events: FuturesUnordered::new(),
+            is_polling: false,
             show,
             holds,
             queue: FairQueue::default(),
@@ -196,6 +172,9 @@ impl FireLoop {
             self.idle_waiters.append(&mut inbox.idle_waiters.lock());
         }
         let (changed, late) = inbox.map(Inbox::take).unwrap_or_default();
+        if inbox.is_some_and(Inbox::is_polled) {
+            self.poll_soon();
+        }
         for frame in late {
             // The next records of the partition wait for this frame.
             if !self.is_replaced(&frame.partition) {
@@ -226,59 +205,6 @@ impl FireLoop {
         for waiter in self.idle_waiters.drain(..) {
             // The caller may have given up.
             let _ = waiter.send(next.unwrap_or(i64::MAX));
-        }
-    }
-
-    fn await_commit(&mut self, frame: FiredFrame, by_disk: bool) {
-        self.firing.insert((frame.partition.key, frame.end.epoch));
-        self.events.push(
-            async move {
-                let committed = frame.partition.committed(frame.end).await.is_ok();
-                Event::Fired {
-                    frame,
-                    committed,
-                    by_disk,
-                }
-            }
-            .boxed(),
-        );
-    }
-
-    fn on_event(&mut self, event: Event) {
-        match event {
-            Event::Committed(partition, key, committed) => {
-                self.awaited.remove(&key);
-                if committed {
-                    self.track(&partition);
-                }
-            }
-            Event::Fired {
-                frame,
-                committed,
-                by_disk,
-            } => {
-                let partition = &frame.partition;
-                self.firing.remove(&(partition.key, frame.end.epoch));
-                self.track(partition);
-                if committed {
-                    let now = self.clock.earliest();
-                    let teaches = by_disk && partition.is_synced_at_once();
-                    if let Some(last) = frame.dues.last().filter(|_| teaches) {
-                        let is_shared = partition.is_shared(now);
-                        self.show.lead_time().was_late(is_shared, now.0 - last.0);
-                    }
-                    frame.count_fired(now);
-                }
-            }
-            Event::RetryUnreadable(partition, key) => {
-                self.unreadable.remove(&key);
-                partition.held().retry_unreadable();
-                self.track(&partition);
-            }
-            Event::Retry(partition, key) => {
-                self.retrying.remove(&key);
-                self.track(&partition);
-            }
         }
     }
 
@@ -463,36 +389,5 @@ impl FireLoop {
         let fired = self.fire(partition, now, up_to, &mut tokens);
         self.handle.limits().give_back(partition.key.topic, tokens);
         fired
-    }
-
-    fn retry_after(&mut self, partition: &Arc<Partition>, error: &RecoveryError) {
-        error!(topic = %partition.topic, partition = partition.key.index, %error,
-               "the held records of a partition cannot be read now");
-        self.retry(partition);
-    }
-
-    fn retry_unreadable(&mut self, partition: &Arc<Partition>) {
-        let key = epoch_key(partition);
-        if self.unreadable.insert(key) {
-            let event = Event::RetryUnreadable(Arc::clone(partition), key);
-            self.send_after(READ_AGAIN_AFTER, event);
-        }
-    }
-
-    /// Tries a partition again after a while.
-    fn retry(&mut self, partition: &Arc<Partition>) {
-        self.queue_for_limit(partition, None, self.clock.earliest());
-        let key = epoch_key(partition);
-        if self.retrying.insert(key) {
-            self.send_after(RETRY_AFTER, Event::Retry(Arc::clone(partition), key));
-        }
-    }
-
-    fn send_after(&mut self, span: Duration, event: Event) {
-        let later = async move {
-            tokio::time::sleep(span).await;
-            event
-        };
-        self.events.push(later.boxed());
     }
 }

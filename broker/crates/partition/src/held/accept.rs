@@ -6,6 +6,7 @@ use std::collections::HashMap;
 use bytes::Bytes;
 use common::effect::Effect;
 use kafka_compat::{
+    compress::Codec,
     record_headers::with_state,
     records::{BatchReport, Checked, HeldBatch, Upsert},
 };
@@ -111,6 +112,22 @@ impl Accepted {
         self.holds()
             .map(|(hold, _)| (hold.offset_delta, hold.due))
             .collect()
+    }
+
+    /// Returns whether a record to hold may be due by this time. The due time of a schedule is not known before the append.
+    pub(crate) fn may_be_due_by(&self, time: DueTime) -> bool {
+        !self.upserts.is_empty() || self.holds().any(|(hold, _)| hold.due <= time)
+    }
+
+    /// Lets the HOLD be compressed if an ordinary batch would be. `topic_codec` is `None` if the topic keeps the codec of the producer.
+    pub(crate) fn compress_like_ordinary(&mut self, topic_codec: Option<Codec>) {
+        if let Whole::Split {
+            original, holds, ..
+        } = &mut self.whole
+            && topic_codec.map_or(original.compression(), Codec::id) != Codec::None.id()
+        {
+            holds.compress();
+        }
     }
 
     /// Returns the number of records to hold.

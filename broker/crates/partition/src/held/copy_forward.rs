@@ -157,8 +157,8 @@ fn push(
 ) -> Result<u32, HoldError> {
     let (at, index) = (entry.place.hold, entry.place.index as usize);
     let damaged = |_: RecordError| HoldError::damaged(at, index);
-    let (hold, bytes, _) = holds.read(held, entry)?;
-    let record = RecordRef::read(bytes).map_err(damaged)?;
+    let stored = holds.read(held, entry)?;
+    let record = RecordRef::read(&stored.bytes).map_err(damaged)?;
     let (mut schedule_key, mut repeats) = (None, false);
     for header in record.headers() {
         let header = header.map_err(damaged)?;
@@ -167,11 +167,11 @@ fn push(
         }
         repeats |= header.name == REPEAT_STATE.as_bytes();
     }
-    let delta = i32::try_from(hold.id.0 - base.0);
+    let delta = i32::try_from(stored.entry.id.0 - base.0);
     let hold = Hold {
         offset_delta: delta.map_err(|_| HoldError::damaged(at, index))?,
         due: entry.key.due,
-        created: hold.created,
+        created: stored.entry.created,
         schedule_key,
         repeats,
     };

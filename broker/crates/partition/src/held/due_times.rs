@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use storage::{
     frame::HoldFrame,
-    log::Log,
+    log::{StoredFrame, StoredHold},
     units::{DueTime, Offset, ScheduleId},
 };
 
@@ -12,6 +12,8 @@ use super::{HeldError, HeldRecords};
 
 /// The most records that are looked up under one lock of the partition.
 const RECORDS_PER_LOCK: usize = 1_000;
+/// The lookup of a single entry costs about as much as reading so many bytes of a whole frame.
+const BYTES_PER_LOOKUP: usize = 16 << 10;
 
 impl HeldRecords {
     /// Returns the records sorted by id, without repetitions, each with its due time: the current one if it is in memory, else the one in
@@ -23,7 +25,12 @@ impl HeldRecords {
         let mut ids = ids.to_vec();
         ids.sort_unstable();
         ids.dedup();
-        let mut reader = HoldReader::new(&self.log);
+        let mut reader = HoldReader {
+            held: self,
+            ids: &ids,
+            offsets: 0..0,
+            frame: ReadFrame::Whole(None),
+        };
         let mut records = Vec::with_capacity(ids.len());
         for ids in ids.chunks(RECORDS_PER_LOCK) {
             for (id, known) in ids.iter().zip(self.known_due_times(ids)) {
@@ -38,41 +45,84 @@ impl HeldRecords {
     }
 }
 
+/// The frame that a [`HoldReader`] has found last.
+#[derive(Debug)]
+enum ReadFrame {
+    /// The frame is verified; `None` if it is no HOLD.
+    Whole(Option<HoldFrame>),
+    /// Only single entries of the HOLD are read, which its checksum cannot verify.
+    Entries(Box<StoredHold>),
+}
+
 /// Reads HOLD frames. It keeps the last frame, since lookups come sorted by offset.
 #[derive(Debug)]
 struct HoldReader<'a> {
-    log: &'a Log,
-    /// The offsets of the last frame, and the frame itself if it is a HOLD.
-    last: (Range<i64>, Option<HoldFrame>),
+    held: &'a HeldRecords,
+    /// All ids that are looked up, sorted.
+    ids: &'a [ScheduleId],
+    /// The offsets of `frame`.
+    offsets: Range<i64>,
+    frame: ReadFrame,
 }
 
-impl<'a> HoldReader<'a> {
-    fn new(log: &'a Log) -> Self {
-        Self {
-            log,
-            last: (0..0, None),
-        }
-    }
-
+impl HoldReader<'_> {
     /// Returns a record's due time in its HOLD.
     fn due(&mut self, id: ScheduleId) -> Result<Option<DueTime>, HeldError> {
-        if !self.last.0.contains(&id.0) {
-            self.last = self.read(Offset(id.0))?;
+        if !self.offsets.contains(&id.0) {
+            self.open(Offset(id.0))?;
         }
-        let due = self.last.1.as_ref().and_then(|hold| {
-            let at = hold.entries.binary_search_by_key(&id, |entry| entry.id);
-            at.ok().and_then(|at| hold.entries.get(at))
-        });
-        Ok(due.map(|entry| entry.due))
+        match &mut self.frame {
+            ReadFrame::Whole(hold) => Ok(hold.as_ref().and_then(|hold| {
+                let at = hold.entries.binary_search_by_key(&id, |entry| entry.id);
+                Some(hold.entries.get(at.ok()?)?.due)
+            })),
+            ReadFrame::Entries(hold) => {
+                let due = hold.entry_by_id(id).ok().flatten().map(|entry| entry.due);
+                // A timer with this due time verifies the entry. Without one, the record is settled or its entry is damaged.
+                let timer = self.held.locate_any(id, due).ok().flatten();
+                if timer.is_some_and(|timer| Some(timer.key.due) == due) {
+                    return Ok(due);
+                }
+                self.read_whole(Offset(id.0))?;
+                self.due(id)
+            }
+        }
     }
 
-    /// Reads the frame that covers an offset.
-    fn read(&self, at: Offset) -> Result<(Range<i64>, Option<HoldFrame>), HeldError> {
-        let Some(frame) = self.log.batch_at(at)? else {
-            return Ok((0..0, None));
-        };
-        let hold = HoldFrame::parse(&frame).map_err(|e| HeldError::Frame(at, e))?;
-        let offsets = frame.header.base_offset..frame.header.last_offset() + 1;
-        Ok((offsets, hold))
+    /// Finds the frame that has an offset. Reads all of it, unless it is a large HOLD of which few records are wanted.
+    fn open(&mut self, at: Offset) -> Result<(), HeldError> {
+        let frame = self.held.log.frame_at(at)?;
+        if let Some(frame) = frame.filter(|frame| self.wants_few_of(frame)) {
+            let offsets = offsets_of(&frame);
+            if let Ok(Some(hold)) = StoredHold::open(frame) {
+                self.offsets = offsets;
+                self.frame = ReadFrame::Entries(Box::new(hold));
+                return Ok(());
+            }
+        }
+        self.read_whole(at)
     }
+
+    fn wants_few_of(&self, frame: &StoredFrame) -> bool {
+        let offsets = offsets_of(frame);
+        let count_below = |offset: i64| self.ids.partition_point(|id| id.0 < offset);
+        let wanted = count_below(offsets.end) - count_below(offsets.start);
+        wanted * BYTES_PER_LOOKUP < frame.body_len()
+    }
+
+    /// Reads and verifies the frame that has an offset.
+    fn read_whole(&mut self, at: Offset) -> Result<(), HeldError> {
+        self.offsets = at.0..at.0.saturating_add(1);
+        self.frame = ReadFrame::Whole(None);
+        if let Some(frame) = self.held.log.batch_at(at)? {
+            self.offsets = frame.header.base_offset..frame.header.last_offset() + 1;
+            self.frame =
+                ReadFrame::Whole(HoldFrame::parse(&frame).map_err(|e| HeldError::Frame(at, e))?);
+        }
+        Ok(())
+    }
+}
+
+fn offsets_of(frame: &StoredFrame) -> Range<i64> {
+    frame.header.base_offset..frame.header.last_offset() + 1
 }

@@ -62,7 +62,7 @@ impl SettledRecords {
 }
 
 impl HeldRecords {
-    /// Locks the held records and finds those that a batch cancels or replaces. Other tasks of the thread continue while the disk is read.
+    /// Locks the held records and finds those that a batch cancels or replaces. Other tasks continue while the disk is read.
     pub fn lock_and_find(
         &self,
         accepted: &Accepted,
@@ -70,7 +70,13 @@ impl HeldRecords {
         if accepted.cancels.is_empty() && accepted.keys.is_empty() {
             return Ok((self.lock(), SettledRecords::default()));
         }
-        blocking::run_in_place(|| self.lock_and_read(accepted))
+        let read = || self.lock_and_read(accepted);
+        // A few lookups take less time than moving the other tasks to another thread.
+        if accepted.cancels.len() + accepted.keys.len() < BULK_LOOKUP_MIN {
+            blocking::run_briefly(read)
+        } else {
+            blocking::run_in_place(read)
+        }
     }
 
     /// Does the work of [`Self::lock_and_find`]. Many records are looked up before the lock is taken, since all producers of the partition
@@ -101,7 +107,7 @@ impl HeldRecords {
                         },
                     ));
                 }
-                None => self.wait_ahead_of_fire_loop(&mut state),
+                None => blocking::run_in_place(|| self.wait_ahead_of_fire_loop(&mut state)),
             }
         }
     }

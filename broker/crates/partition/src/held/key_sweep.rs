@@ -1,5 +1,5 @@
-//! Removes schedule keys without a held record from the index. They remain there after a cancel, after a replacement by a record without a
-//! delay, and after a crash.
+//! Removes schedule keys without a held record from the index. They remain there after a delivery, a cancel, or a replacement by a record
+//! without a delay: a removal would wait for the disk, and another leader could still truncate the frame.
 
 use std::io;
 

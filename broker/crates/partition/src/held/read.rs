@@ -4,14 +4,15 @@ use std::{collections::BTreeSet, sync::atomic::Ordering::Relaxed};
 
 use scheduler::{TimerEntry, TimerKey};
 use storage::{
-    record::Record,
+    log::StoredRecord,
+    record::{Record, RecordIter},
     units::{DueTime, Offset, ScheduleId, TimestampMs},
 };
 
 use super::{
     HeldError, HeldRecords,
     change_request::{Change, Outcome},
-    hold_cache::{HoldCache, HoldError},
+    hold_cache::{self, HoldCache, HoldError},
     settled,
 };
 
@@ -147,6 +148,24 @@ impl<'a> Loader<'a> {
         }
     }
 
+    /// Returns the results of [`Self::load`] for timers, in their order. Many records take much less time this way. Blocks on the disk.
+    pub fn load_all(
+        mut self,
+        timers: &[TimerEntry],
+    ) -> impl Iterator<Item = Result<Option<HeldRecord>, HeldError>> {
+        hold_cache::chunks(timers).flat_map(move |chunk| {
+            let records = self.holds.read_chunk(self.held, chunk);
+            let loaded = chunk.iter().zip(records).map(|(timer, stored)| {
+                match stored.and_then(|stored| decode(timer, stored)) {
+                    Ok(held) => Ok(Some(held)),
+                    // The record may have moved, or is damaged.
+                    Err(_) => self.load(timer),
+                }
+            });
+            loaded.collect::<Vec<_>>()
+        })
+    }
+
     /// Returns the record of a timer; `None` if its only copy is damaged, or if it is settled and gone from the log. Blocks on the disk.
     pub fn load_if_whole(&mut self, entry: &TimerEntry) -> Result<Option<HeldRecord>, HeldError> {
         match self.load(entry) {
@@ -178,23 +197,29 @@ impl<'a> Loader<'a> {
     /// record, so the state of the held records is not locked. Blocks on the disk.
     pub(super) fn read(&mut self, entry: &TimerEntry) -> Result<Option<HeldRecord>, HeldError> {
         let failed = |error| self.held.read_failed(error);
-        let (held, record) = match self.holds.load(self.held, entry) {
-            Ok(loaded) => loaded,
+        let stored = self.holds.read(self.held, entry);
+        match stored.and_then(|stored| decode(entry, stored)) {
+            Ok(held) => Ok(Some(held)),
             Err(HoldError::NoHold(_) | HoldError::Disagrees(_)) => {
                 // Damage looks the same. Only the checksum of the whole frame tells them apart.
                 let frame = self.held.log().batch_at(entry.place.hold);
                 frame.map_err(|error| failed(error.into()))?;
-                return Ok(None);
+                Ok(None)
             }
-            Err(HoldError::Rule(why)) => return Err(HeldError::Rule(why)),
-            Err(HoldError::Read(_, error)) => return Err(failed(error.into())),
-            Err(HoldError::Damaged(at, error)) => return Err(failed(HeldError::Frame(at, error))),
-        };
-        Ok(Some(HeldRecord {
-            id: held.id,
-            due: entry.key.due,
-            created: held.created,
-            record,
-        }))
+            Err(HoldError::Rule(why)) => Err(HeldError::Rule(why)),
+            Err(HoldError::Read(_, error)) => Err(failed(error.into())),
+            Err(HoldError::Damaged(at, error)) => Err(failed(HeldError::Frame(at, error))),
+        }
     }
+}
+
+fn decode(timer: &TimerEntry, stored: StoredRecord) -> Result<HeldRecord, HoldError> {
+    let record = RecordIter::new(stored.bytes, 1).next().and_then(Result::ok);
+    Ok(HeldRecord {
+        id: stored.entry.id,
+        due: timer.key.due,
+        created: stored.entry.created,
+        record: record
+            .ok_or_else(|| HoldError::damaged(timer.place.hold, timer.place.index as usize))?,
+    })
 }

@@ -235,7 +235,7 @@ impl HeldRecords {
     }
 
     /// Removes schedule keys from the index whose records are not held any more. A key with a newer record stays.
-    pub fn forget_keys(&self, settled: &[(Bytes, ScheduleId)]) {
+    pub(super) fn forget_keys(&self, settled: &[(Bytes, ScheduleId)]) {
         // Producers wait while the held records are locked, so each lock covers only a few keys.
         for some in settled.chunks(32) {
             // The lock keeps newer records with these keys out between the lookup and the removal.

@@ -131,7 +131,11 @@ fn the_cache_has_no_frame_of_an_earlier_leadership() {
         let due = held
             .pop_due(storage::units::TimestampMs(T0 + HOUR), 1)
             .unwrap();
-        let (_, record) = cache.load(held, &due[0]).unwrap();
+        let stored = cache.read(held, &due[0]).unwrap();
+        let record = storage::record::RecordIter::new(stored.bytes, 1)
+            .next()
+            .unwrap()
+            .unwrap();
         assert_eq!(record.value.unwrap(), value);
     }
 }

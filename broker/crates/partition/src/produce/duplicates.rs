@@ -160,7 +160,7 @@ impl ProducedBatch<'_> {
             unit,
             records: 0,
             held: 0,
-            changes_timers: false,
+            timers_changed: None,
             duplicates,
             report: BatchReport {
                 effects: vec![Effect::Duplicate; duplicates],

@@ -19,9 +19,13 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     AppendedUnit, NotAppended, Once, Partition, Registry,
+    firing::fire_loop::Urgency,
     held::accept::{self, Accepted},
     message_ids::Crowded,
 };
+
+/// The fire loop need not learn at once of records that are due later than this from now.
+const DISTANT_MS: i64 = 1_000;
 
 /// Where and how a producer's batch is appended.
 #[derive(Debug)]
@@ -53,8 +57,8 @@ pub struct AppendedBatch {
     pub records: i32,
     /// The number of held records.
     pub held: u64,
-    /// Whether the fire loop must look at the timers.
-    pub changes_timers: bool,
+    /// When the fire loop must look at the timers; `None` if they have not changed.
+    pub timers_changed: Option<Urgency>,
     /// The number of duplicates that were left out.
     pub duplicates: usize,
     /// What the records have done; empty if all are stored at once. Its cancels are those that have found nothing.
@@ -227,7 +231,7 @@ impl ProducedBatch<'_> {
     /// Appends what is left of a batch of `count` records, if it fits.
     fn attempt(
         &self,
-        accepted: Accepted,
+        mut accepted: Accepted,
         count: i32,
         once: Option<&Once<'_>>,
     ) -> Result<Attempt, ProduceError> {
@@ -239,6 +243,14 @@ impl ProducedBatch<'_> {
         let (held, duplicates) = (accepted.held(), accepted.duplicates);
         let changes_timers =
             held > 0 || !accepted.cancels.is_empty() || !accepted.redirects.is_empty();
+        let urgency = if accepted.may_be_due_by(DueTime(self.now.0 + DISTANT_MS)) {
+            Urgency::Now
+        } else {
+            Urgency::Soon
+        };
+        if self.partition.held().has_cancel_level() {
+            accepted.compress_like_ordinary(self.config.codec);
+        }
         let origin = Origin::Client { guard: self.guard };
         match self
             .partition
@@ -248,7 +260,7 @@ impl ProducedBatch<'_> {
                 unit,
                 records: count - i32::try_from(duplicates).unwrap_or(count),
                 held,
-                changes_timers,
+                timers_changed: changes_timers.then_some(urgency),
                 duplicates,
                 report,
             })),

@@ -136,8 +136,8 @@ pub(super) async fn append(
                 partition
                     .metrics
                     .produced(appended.records, bytes, appended.held);
-                if appended.changes_timers {
-                    broker.fire.watch(&partition);
+                if let Some(urgency) = appended.timers_changed {
+                    broker.fire.watch_with(&partition, urgency);
                 }
                 broker.key_placements.note(
                     &broker.metadata,

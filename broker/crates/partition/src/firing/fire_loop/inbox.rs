@@ -2,7 +2,10 @@
 
 use std::{
     collections::HashMap,
-    sync::{Arc, Weak},
+    sync::{
+        Arc, Weak,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
 };
 
 use parking_lot::Mutex;
@@ -26,6 +29,15 @@ pub struct FireHandle {
     limits: Arc<RateLimits<Weak<Partition>>>,
 }
 
+/// How fast a fire loop must look at a partition whose held records have changed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Urgency {
+    /// The loop is woken.
+    Now,
+    /// The loop may look up to 20 ms later. So a stream of single reminders does not wake it for each one.
+    Soon,
+}
+
 /// Partitions and frames that a fire loop must handle.
 #[derive(Debug, Default)]
 pub(super) struct Inbox {
@@ -35,6 +47,8 @@ pub(super) struct Inbox {
     late: Mutex<Vec<FiredFrame>>,
     /// Callers of [`FireHandle::next_when_idle`].
     pub(super) idle_waiters: Mutex<Vec<oneshot::Sender<i64>>>,
+    /// Whether the loop takes the partitions again soon, without being woken.
+    is_polled: AtomicBool,
     /// Notified when something was added.
     pub(super) changed: Notify,
 }
@@ -67,10 +81,17 @@ impl FireHandle {
 
     /// Tells the fire loop of a partition that its held records changed.
     pub fn watch(&self, partition: &Arc<Partition>) {
+        self.watch_with(partition, Urgency::Now);
+    }
+
+    /// Does the work of [`Self::watch`], and wakes the loop only if the change needs that.
+    pub fn watch_with(&self, partition: &Arc<Partition>, urgency: Urgency) {
         if let Some(inbox) = self.inbox(partition.key) {
             let key = epoch_key(partition);
             inbox.partitions.lock().insert(key, Arc::clone(partition));
-            inbox.changed.notify_one();
+            if urgency == Urgency::Now || !inbox.is_polled.swap(true, Relaxed) {
+                inbox.changed.notify_one();
+            }
         }
     }
 
@@ -121,6 +142,16 @@ impl FireHandle {
 }
 
 impl Inbox {
+    /// Returns whether the loop must take the partitions again soon, because further changes do not wake it.
+    pub(super) fn is_polled(&self) -> bool {
+        self.is_polled.load(Relaxed)
+    }
+
+    /// Lets the next change wake the loop. The loop must take the partitions afterwards.
+    pub(super) fn end_polling(&self) {
+        self.is_polled.store(false, Relaxed);
+    }
+
     /// Takes the partitions whose held records changed, and the frames that were not durable when their records were due.
     pub(super) fn take(&self) -> (Vec<Arc<Partition>>, Vec<FiredFrame>) {
         let mut partitions = self.partitions.lock();

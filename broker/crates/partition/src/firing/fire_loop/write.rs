@@ -19,7 +19,6 @@ use crate::{
     },
     held::hold_cache::HoldError,
     held_log,
-    offset_and_epoch::has_replicas,
 };
 
 /// A frame with at least this many records of one millisecond also gets those of the next one. A frame for each millisecond would cost the
@@ -75,7 +74,7 @@ impl FireLoop {
         };
         let mut is_stopped = false;
         for due in frames(due, now) {
-            match self.write(partition, due, now, &mut turn) {
+            match self.write(partition, &due, now, &mut turn) {
                 Ok(written) => bytes += written,
                 Err(error) => {
                     is_stopped = true;
@@ -112,7 +111,7 @@ impl FireLoop {
     fn write(
         &mut self,
         partition: &Arc<Partition>,
-        due: Vec<TimerEntry>,
+        due: &[TimerEntry],
         now: TimestampMs,
         turn: &mut Turn,
     ) -> Result<usize, AppendError> {
@@ -139,7 +138,6 @@ impl FireLoop {
             plain_bytes,
             fired,
             left,
-            keys,
             failed,
             ..
         } = fire::build(partition.held(), &mut self.holds, due, rules);
@@ -188,10 +186,6 @@ impl FireLoop {
             for due in &mut dues {
                 *due = DueTime(now.0).max(*due);
             }
-        }
-        // Another leader can truncate the frame, and its records are held again then. So replicas leave their keys to the sweep.
-        if !has_replicas(partition.log()) {
-            partition.held().forget_keys(&keys);
         }
         let frame = FiredFrame {
             partition: Arc::clone(partition),

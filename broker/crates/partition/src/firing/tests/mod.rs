@@ -9,6 +9,7 @@ mod copied_forward;
 mod crowded;
 mod ended;
 mod model;
+mod reads;
 mod recurring;
 mod redirects;
 mod transactional;

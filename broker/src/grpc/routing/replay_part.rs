@@ -227,8 +227,7 @@ impl Part {
         }
         let mut position = self.after.clone();
         for unsent in self.unsent.iter().rev() {
-            let which = self.partitions.iter().position(|p| *p == unsent.partition);
-            if let Some(which) = which {
+            if let Ok(which) = self.partitions.binary_search(&unsent.partition) {
                 position.restart(which, Offset(unsent.start));
             }
         }

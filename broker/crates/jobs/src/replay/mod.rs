@@ -5,7 +5,7 @@
 //!
 //! | modules | content |
 //! |---|---|
-//! | [`cursor`] | reads one partition |
+//! | [`cursor`], [`cursor_order`] | read one partition; choose the partition of the next record |
 //! | [`copied_records`], [`encoding`] | copy records from the log into a response, if no filter has to decode them |
 //! | [`whole_batches`], [`message`] | responses with whole batches, which the kernel sends from the log's files |
 //! | [`held`], [`held_changes`] | held records, and what happened to them since the replay began |
@@ -16,6 +16,7 @@
 
 mod copied_records;
 mod cursor;
+mod cursor_order;
 mod encoding;
 pub mod error;
 pub mod estimate;
@@ -38,6 +39,7 @@ use storage::units::TimestampMs;
 
 use self::{
     cursor::Cursor,
+    cursor_order::CursorOrder,
     held::{HeldReplay, Read},
     held_changes::LogPosition,
 };
@@ -265,11 +267,12 @@ impl Replay {
         }
         let mut taken = Vec::new();
         let (mut bytes, mut budget) = (0, READ_BUDGET_BYTES);
+        let mut order = CursorOrder::new(self.cursors.len(), self.plan.merged);
         loop {
             if self.plan.limit.is_some_and(|limit| self.streamed >= limit) {
                 return Ok((taken, Stop::Completed));
             }
-            let next = match self.next_cursor(&mut budget)? {
+            let next = match order.next(&mut budget, |at, budget| self.peek(at, budget))? {
                 Some(at) => Next::Log(at),
                 None => match self.stop_reason(budget, now) {
                     Stop::Completed => match self.stop_reason_of_held(&mut budget)? {
@@ -344,33 +347,20 @@ impl Replay {
         Ok(None)
     }
 
-    /// Returns the index of the cursor with the next record; `None` if there is none, or if the budget is used up.
-    fn next_cursor(&mut self, budget: &mut usize) -> Result<Option<usize>, ReplayError> {
-        let mut earliest: Option<(i64, usize)> = None;
-        for (at, cursor) in self.cursors.iter_mut().enumerate() {
-            while cursor.first().is_none() && *budget > 0 {
-                let read = cursor.read(self.read_bytes, &self.plan, &mut self.memory)?;
-                if read == 0 {
-                    break;
-                }
-                // The budget also limits the small batches that one response decompresses, since they are counted only after it.
-                *budget = budget.saturating_sub(read.max(cursor.bytes()));
+    /// Returns the timestamp of a cursor's next record. Reads until there is one, the partition has no more, or the budget is used up.
+    fn peek(&mut self, at: usize, budget: &mut usize) -> Result<Option<i64>, ReplayError> {
+        let Some(cursor) = self.cursors.get_mut(at) else {
+            return Ok(None);
+        };
+        while cursor.first().is_none() && *budget > 0 {
+            let read = cursor.read(self.read_bytes, &self.plan, &mut self.memory)?;
+            if read == 0 {
+                break;
             }
-            let Some(first) = cursor.first() else {
-                if *budget == 0 {
-                    // The next record of this partition is unknown.
-                    return Ok(None);
-                }
-                continue;
-            };
-            if !self.plan.merged {
-                return Ok(Some(at));
-            }
-            if earliest.is_none_or(|(timestamp, _)| first.timestamp < timestamp) {
-                earliest = Some((first.timestamp, at));
-            }
+            // The budget also limits the small batches that one response decompresses, since they are counted only after it.
+            *budget = budget.saturating_sub(read.max(cursor.bytes()));
         }
-        Ok(earliest.map(|(_, at)| at))
+        Ok(cursor.first().map(|first| first.timestamp))
     }
 
     fn stop_reason(&self, budget: usize, now: TimestampMs) -> Stop {

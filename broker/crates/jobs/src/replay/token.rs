@@ -5,6 +5,8 @@
 //! held records, the position of the next held record follows the first `;` as `<due>-<partition>-<id>`, or nothing at
 //! the end. After another `;` there is `<fires>-<moves>` for each partition ([`super::held_changes`]).
 
+use std::fmt::Write;
+
 use partition::held::firing_order::Position;
 use storage::units::{DueTime, Offset, ScheduleId};
 
@@ -28,21 +30,22 @@ pub struct Token {
 impl Token {
     /// Returns the encoded token, which is valid only for this request.
     pub fn seal(&self, request: &[u8]) -> String {
-        let places = self.places.iter().map(|Span { start, end }| {
-            let end = end.map(|end| format!("{:x}", end.0)).unwrap_or_default();
-            format!("{:x}-{end}", start.0)
-        });
-        let places: Vec<_> = places.collect();
-        let next = self.next.map_or_else(String::new, |at| {
-            format!("{:x}-{:x}-{:x}", at.due.0, at.partition, at.id.0)
-        });
-        let held = self.held.iter();
-        let held = held.map(|place| format!("{:x}-{:x}", place.fires.0, place.moves.0));
-        let held: Vec<_> = held.collect();
-        let mut text = format!("{:x}.{};{next}", self.streamed, places.join(","));
-        if !held.is_empty() {
-            text.push(';');
-            text.push_str(&held.join(","));
+        // Each response has a token, so a partition must not cost an allocation. Writing to a string cannot fail.
+        let mut text = format!("{:x}.", self.streamed);
+        for (at, Span { start, end }) in self.places.iter().enumerate() {
+            let separator = if at == 0 { "" } else { "," };
+            let _ = write!(text, "{separator}{:x}-", start.0);
+            if let Some(end) = end {
+                let _ = write!(text, "{:x}", end.0);
+            }
+        }
+        text.push(';');
+        if let Some(Position { due, partition, id }) = self.next {
+            let _ = write!(text, "{:x}-{partition:x}-{:x}", due.0, id.0);
+        }
+        for (at, LogPosition { fires, moves }) in self.held.iter().enumerate() {
+            let separator = if at == 0 { ';' } else { ',' };
+            let _ = write!(text, "{separator}{:x}-{:x}", fires.0, moves.0);
         }
         page_token::seal(&text, request)
     }

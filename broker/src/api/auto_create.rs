@@ -10,7 +10,7 @@ use data_plane::{
     Broker,
     api::{
         error_code::{self, Kafka},
-        in_flight::Accepted,
+        partition_limit::{ReservedPartitions, TooManyPartitions},
     },
     auth::Caller,
 };
@@ -19,7 +19,10 @@ use metadata::{Command, Image, Outcome, SHARE_GROUP_STATE};
 use settings::{DEFAULT_REPLICAS, Layer, MIN_INSYNC};
 use storage::units::TopicId;
 
-use super::topic_name;
+use super::{
+    topic_changes::{self, Deadline, TopicChange},
+    topic_name::{self, Collisions},
+};
 
 /// A topic to create, with defaults filled in.
 pub(super) struct Wish {
@@ -48,8 +51,74 @@ const SHARE_STATE_CONFIGS: [(&str, &str); 4] = [
 /// The most partitions that a topic may have on this node: each partition needs open files and memory.
 pub(super) const PARTITIONS_MAX: i32 = 10_000;
 
+/// The topics that one request creates. Each is checked against the metadata, and against the earlier ones.
+pub(super) struct NewTopics<'a> {
+    broker: &'a Broker,
+    collisions: Collisions,
+    accepted: Vec<(TopicId, Wish, ReservedPartitions)>,
+}
+
+impl<'a> NewTopics<'a> {
+    /// Begins without topics.
+    pub(super) fn new(broker: &'a Broker) -> Self {
+        Self {
+            broker,
+            collisions: Collisions::new(broker.metadata.image()),
+            accepted: Vec::new(),
+        }
+    }
+
+    /// Adds a topic if it is valid, and if `charge_quota` accepts its number of partitions. Returns the id that the topic will have.
+    pub(super) fn add(
+        &mut self,
+        wish: Wish,
+        charge_quota: impl FnOnce(usize) -> Result<(), Refused>,
+    ) -> Result<TopicId, Refused> {
+        let reserved = check(self.broker, &wish, &mut self.collisions)?;
+        charge_quota(usize::try_from(wish.partitions).unwrap_or(0))?;
+        self.collisions.add(&wish.name);
+        let id = TopicId::new_v4();
+        self.accepted.push((id, wish, reserved));
+        Ok(id)
+    }
+
+    /// Creates the topics. Returns a result for each successful [`Self::add`], in order.
+    pub(super) async fn create(self, deadline: Deadline) -> Vec<Result<(), Refused>> {
+        let broker = self.broker;
+        let names = self.accepted.iter().map(|(_, wish, _)| wish.name.clone());
+        let names: Vec<_> = names.collect();
+        let changes = self.accepted.into_iter();
+        let changes = changes.map(|(id, wish, reserved)| TopicChange {
+            command: command(broker, id, wish),
+            reserved: Some(reserved),
+        });
+        let outcomes = topic_changes::commit(broker, changes, deadline).await;
+        let results = names.iter().zip(outcomes);
+        results
+            .map(|(name, outcome)| check_outcome(name, &outcome?))
+            .collect()
+    }
+}
+
+fn already_exists(name: &str) -> Refused {
+    let why = format!("Topic '{name}' already exists.");
+    (Kafka::TopicAlreadyExists, why)
+}
+
+/// Fails if another request has created the topic first.
+fn check_outcome(name: &str, outcome: &Outcome) -> Result<(), Refused> {
+    match outcome {
+        Outcome::TopicExists => Err(already_exists(name)),
+        _ => Ok(()),
+    }
+}
+
 /// Checks name, partitions and replication factor of a new topic. The result must be kept until the topic is created.
-pub(super) fn check(broker: &Broker, wish: &Wish) -> Result<Accepted<usize>, Refused> {
+fn check(
+    broker: &Broker,
+    wish: &Wish,
+    collisions: &mut Collisions,
+) -> Result<ReservedPartitions, Refused> {
     if let Some(why) = topic_name::refuse(&wish.name) {
         return Err((Kafka::InvalidTopicException, why));
     }
@@ -59,12 +128,9 @@ pub(super) fn check(broker: &Broker, wish: &Wish) -> Result<Accepted<usize>, Ref
     }
     let image = broker.metadata.image();
     if image.topics.contains_key(&wish.name) {
-        return Err((
-            Kafka::TopicAlreadyExists,
-            format!("Topic '{}' already exists.", wish.name),
-        ));
+        return Err(already_exists(&wish.name));
     }
-    if let Some(other) = topic_name::collision(&image, &wish.name) {
+    if let Some(other) = collisions.find(&wish.name) {
         let why = format!(
             "Topic '{}' collides with existing topic: {other}",
             wish.name
@@ -79,7 +145,7 @@ pub(super) fn check(broker: &Broker, wish: &Wish) -> Result<Accepted<usize>, Ref
         let why = format!("Number of partitions must be at most {PARTITIONS_MAX}.");
         return Err((Kafka::InvalidPartitions, why));
     }
-    let accepted = check_files(broker, &wish.name, wish.partitions)?;
+    let reserved = check_files(broker, &wish.name, wish.partitions)?;
     if wish.replication_factor < 1 {
         let why = "Replication factor must be larger than 0, or -1 to use the default value.";
         return Err((Kafka::InvalidReplicationFactor, why.into()));
@@ -92,7 +158,7 @@ pub(super) fn check(broker: &Broker, wish: &Wish) -> Result<Accepted<usize>, Ref
         );
         return Err((Kafka::InvalidReplicationFactor, why));
     }
-    Ok(accepted)
+    Ok(reserved)
 }
 
 /// Checks a manual assignment of partitions, and returns it.
@@ -201,21 +267,18 @@ pub(super) fn check_files(
     broker: &Broker,
     topic: &str,
     count: i32,
-) -> Result<Accepted<usize>, Refused> {
+) -> Result<ReservedPartitions, Refused> {
     let count = usize::try_from(count).unwrap_or(0);
-    broker.new_partitions.accept(topic, count, |changes| {
-        let image = broker.metadata.image();
-        let limit = data_plane::capacity::files();
-        let now: usize = image.topics.values().map(|t| t.partitions.len()).sum();
-        let of = |topic: &str| image.topics.get(topic).map_or(0, |t| t.partitions.len());
-        let added: usize = changes.iter().map(|(topic, count)| count.saturating_sub(of(topic))).sum();
-        if now + added <= limit / 2 {
-            return Ok(());
-        }
+    let files = data_plane::capacity::files();
+    let image = || broker.metadata.image();
+    let reserved = broker
+        .partition_limit
+        .reserve(topic, count, files / 2, image);
+    reserved.map_err(|TooManyPartitions { existing, added }| {
         let why = format!(
-            "This broker has {now} partitions; with {added} more they would need over half of the {limit} files that it may open."
+            "This broker has {existing} partitions; with {added} more they would need over half of the {files} files that it may open."
         );
-        Err((Kafka::InvalidPartitions, why))
+        (Kafka::InvalidPartitions, why)
     })
 }
 
@@ -235,9 +298,18 @@ pub(crate) fn min_insync(broker: &Broker, replicas: usize) -> Option<String> {
     value.map(ToOwned::to_owned)
 }
 
-/// Creates a topic. Returns when its partitions are open.
-pub(super) async fn create(broker: &Broker, wish: Wish) -> Result<TopicId, Refused> {
-    let topic_id = uuid::Uuid::new_v4();
+/// Creates a topic without checks. Returns when its partitions are open.
+pub(super) async fn create(broker: &Broker, wish: Wish) -> Result<(), Refused> {
+    let name = wish.name.clone();
+    let command = command(broker, TopicId::new_v4(), wish);
+    match broker.change_metadata(command).await {
+        Ok(outcome) => check_outcome(&name, &outcome),
+        Err(error) => Err((error_code::of_metadata(&error), error.to_string())),
+    }
+}
+
+/// Returns the command that creates a topic.
+fn command(broker: &Broker, topic_id: TopicId, wish: Wish) -> Command {
     let replication_factor = usize::try_from(wish.replication_factor).unwrap_or(1);
     let new = NewPartitions {
         topic: topic_id,
@@ -250,7 +322,7 @@ pub(super) async fn create(broker: &Broker, wish: Wish) -> Result<TopicId, Refus
         configs.entry(MIN_INSYNC.into()).or_insert(value);
     }
     let assignments = wish.assignments.unwrap_or_else(|| place(broker, new));
-    let command = if wish.name == SHARE_GROUP_STATE {
+    if wish.name == SHARE_GROUP_STATE {
         // A client can create the topic, too, for example by reading it.
         let segment_bytes = broker.config.get().groups.share.topic_segment_bytes;
         configs.insert("segment.bytes".into(), segment_bytes.to_string());
@@ -262,45 +334,50 @@ pub(super) async fn create(broker: &Broker, wish: Wish) -> Result<TopicId, Refus
         }
     } else {
         Command::CreateTopic {
-            name: wish.name.clone(),
+            name: wish.name,
             topic_id,
             assignments,
             configs,
             level: broker.metadata.image().level_of_new_topic(),
         }
-    };
-    match broker.change_metadata(command).await {
-        Ok(Outcome::TopicExists) => Err((
-            Kafka::TopicAlreadyExists,
-            format!("Topic '{}' already exists.", wish.name),
-        )),
-        Ok(_) => Ok(topic_id),
-        Err(error) => Err((error_code::of_metadata(&error), error.to_string())),
     }
 }
 
-/// Creates a topic that a client asked for, if the broker allows it. Succeeds if the topic exists afterwards.
-pub(super) async fn on_demand(broker: &Broker, caller: &Caller, name: &str) -> Result<(), Kafka> {
-    if name == METADATA_TOPIC {
-        return Err(Kafka::UnknownTopicOrPartition);
-    }
-    let wish = Wish {
-        name: name.to_owned(),
-        partitions: broker.config.get().num_partitions,
-        replication_factor: default_factor(broker),
-        configs: BTreeMap::new(),
-        assignments: None,
-    };
-    let created = match check(broker, &wish) {
-        Ok(_accepted) => {
-            // Clients ask again after this error.
-            caller
-                .mutate_partitions(usize::try_from(wish.partitions).unwrap_or(0), true)
-                .map_err(|_| Kafka::LeaderNotAvailable)?;
-            create(broker, wish).await.map(|_| ())
+/// Creates the topics that a client asked for, if the broker allows it. Returns a result for each name: success if the topic exists afterwards.
+pub(super) async fn on_demand(
+    broker: &Broker,
+    caller: &Caller,
+    names: &[&str],
+) -> Vec<Result<(), Kafka>> {
+    let mut topics = NewTopics::new(broker);
+    let add = |name: &&str| {
+        if *name == METADATA_TOPIC {
+            return Err((Kafka::UnknownTopicOrPartition, String::new()));
         }
-        Err(refused) => Err(refused),
+        let wish = Wish {
+            name: (*name).to_owned(),
+            partitions: broker.config.get().num_partitions,
+            replication_factor: default_factor(broker),
+            configs: BTreeMap::new(),
+            assignments: None,
+        };
+        let added = topics.add(wish, |partitions| {
+            let charged = caller.mutate_partitions(partitions, true);
+            // Clients ask again after this error.
+            charged.map_err(|_| (Kafka::LeaderNotAvailable, String::new()))
+        });
+        added.map(|_| ())
     };
+    let mut results: Vec<_> = names.iter().map(add).collect();
+    let created = topics.create(Deadline::NONE).await;
+    for (result, created) in results.iter_mut().filter(|r| r.is_ok()).zip(created) {
+        *result = created;
+    }
+    results.iter().map(to_metadata_result).collect()
+}
+
+/// Converts the result of a creation to that of a Metadata request.
+fn to_metadata_result(created: &Result<(), Refused>) -> Result<(), Kafka> {
     match created {
         Ok(()) | Err((Kafka::TopicAlreadyExists, _)) => Ok(()),
         // The metadata cannot be written now. Every client retries after `LEADER_NOT_AVAILABLE`; sarama gives up after most other errors.
@@ -308,6 +385,6 @@ pub(super) async fn on_demand(broker: &Broker, caller: &Caller, name: &str) -> R
         Err((Kafka::KafkaStorageError | Kafka::RequestTimedOut, _)) => {
             Err(Kafka::LeaderNotAvailable)
         }
-        Err((code, _)) => Err(code),
+        Err((code, _)) => Err(*code),
     }
 }

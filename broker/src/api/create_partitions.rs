@@ -1,12 +1,8 @@
 //! CreatePartitions (key 37): versions 0 to 3. Partitions are only added, and never to internal topics.
 
 use cluster::{layout::planned_replicas, placement::NewPartitions};
-use data_plane::{
-    Broker,
-    api::error_code::{self, Kafka},
-    auth::Caller,
-    schedule_calls,
-};
+use data_plane::{Broker, api::error_code::Kafka, auth::Caller, schedule_calls};
+use futures::{StreamExt, stream};
 use kafka_compat::protocol::{
     messages::{
         CreatePartitionsRequest, CreatePartitionsResponse,
@@ -24,10 +20,23 @@ use super::{
     authorized,
     auto_create::{PARTITIONS_MAX, Refused, check_assignment, check_files, place},
     repeated::repeated,
+    topic_changes::{self, Deadline, TopicChange},
 };
 
 /// The first version whose clients know `THROTTLING_QUOTA_EXCEEDED`.
 const KNOWS_QUOTA: i16 = 3;
+/// The most topics of one request that are searched for recurring schedules at the same time. Each search takes a thread of each leader.
+const SEARCHES_MAX: usize = 16;
+
+/// A topic of the request.
+struct Entry<'a> {
+    asked: &'a CreatePartitionsTopic,
+    /// `None` until the topic has grown or is refused.
+    result: Option<Result<(), Refused>>,
+}
+
+/// A topic's id, its number of partitions, and the brokers of those to add.
+type Growth = (TopicId, usize, Vec<Vec<i32>>);
 
 pub(crate) async fn handle(
     broker: &Broker,
@@ -35,27 +44,48 @@ pub(crate) async fn handle(
     version: i16,
     request: CreatePartitionsRequest,
 ) -> CreatePartitionsResponse {
+    let deadline = Deadline::after_ms(request.timeout_ms);
     let has_topics = |image: &Image| {
         let mut topics = request.topics.iter();
         topics.all(|topic| image.topics.contains_key(topic.name.0.as_str()))
     };
-    broker.catch_up_unless(has_topics).await;
-    let mut results = Vec::with_capacity(request.topics.len());
+    deadline.run(broker.catch_up_unless(has_topics)).await;
+    let mut entries = Vec::with_capacity(request.topics.len());
     let twice = repeated(request.topics.iter().map(|t| t.name.0.as_str()));
     // Each repeated topic is refused once.
     let mut not_yet_refused = twice.clone();
     for topic in &request.topics {
         let name = topic.name.0.as_str();
-        let grown = if twice.contains(name) {
+        let result = if twice.contains(name) {
             if !not_yet_refused.remove(name) {
                 continue;
             }
             let why = "Duplicate topic in request.".to_owned();
-            Err((Kafka::InvalidRequest, why))
+            Some(Err((Kafka::InvalidRequest, why)))
         } else {
-            grow(broker, caller, version, topic, request.validate_only).await
+            let allowed = caller.check(Operation::Alter, Resource::topic(name));
+            allowed.err().map(|code| Err(authorized::refused(code)))
         };
-        let result = CreatePartitionsTopicResult::default().with_name(topic.name.clone());
+        entries.push(Entry {
+            asked: topic,
+            result,
+        });
+    }
+    while entries.iter().any(|entry| entry.result.is_none()) && !deadline.has_passed() {
+        grow(
+            broker,
+            caller,
+            version,
+            &mut entries,
+            request.validate_only,
+            deadline,
+        )
+        .await;
+    }
+    let mut results = Vec::with_capacity(entries.len());
+    for Entry { asked, result } in entries {
+        let grown = result.unwrap_or_else(|| Err(topic_changes::timed_out()));
+        let result = CreatePartitionsTopicResult::default().with_name(asked.name.clone());
         results.push(match grown {
             Ok(()) => result,
             Err((code, message)) => result
@@ -70,39 +100,80 @@ pub(crate) async fn handle(
     CreatePartitionsResponse::default().with_results(results)
 }
 
+/// Tries once to grow the topics that have no result yet.
 async fn grow(
     broker: &Broker,
     caller: &Caller,
     version: i16,
-    asked: &CreatePartitionsTopic,
+    entries: &mut [Entry<'_>],
     validate_only: bool,
-) -> Result<(), Refused> {
-    caller
-        .check(Operation::Alter, Resource::topic(&asked.name))
-        .map_err(authorized::refused)?;
-    loop {
-        let (topic_id, existing, added) = check(broker, asked)?;
-        check_schedules(broker, topic_id).await?;
-        let _accepted = check_files(broker, &asked.name, asked.count)?;
-        if validate_only {
-            return Ok(());
-        }
-        caller
-            .mutate_partitions(added.len(), version >= KNOWS_QUOTA)
-            .map_err(authorized::refused)?;
-        let command = Command::CreatePartitions {
-            topic_id,
-            added,
-            existing: Some(existing),
-            time_ms: Some(broker.now().0),
-        };
-        match broker.change_metadata(command).await {
-            // Another client has added partitions, or has deleted the topic and may have created it again. The request is checked again.
-            Ok(Outcome::OtherPartitions | Outcome::NoSuchTopic) => {}
-            Ok(_) => return Ok(()),
-            Err(error) => return Err((error_code::of_metadata(&error), error.to_string())),
+    deadline: Deadline,
+) {
+    let growths = check_all(broker, entries, deadline).await;
+    let (mut accepted, mut changes) = (Vec::new(), Vec::new());
+    for (entry, growth) in entries.iter_mut().zip(growths) {
+        let Some(growth) = growth else { continue };
+        let change = growth.and_then(|(topic_id, existing, added)| {
+            let reserved = Some(check_files(broker, &entry.asked.name, entry.asked.count)?);
+            if !validate_only {
+                let charged = caller.mutate_partitions(added.len(), version >= KNOWS_QUOTA);
+                charged.map_err(authorized::refused)?;
+            }
+            let command = Command::CreatePartitions {
+                topic_id,
+                added,
+                existing: Some(existing),
+                time_ms: Some(broker.now().0),
+            };
+            Ok(TopicChange { command, reserved })
+        });
+        match change {
+            Ok(change) => {
+                accepted.push(entry);
+                changes.push(change);
+            }
+            Err(refused) => entry.result = Some(Err(refused)),
         }
     }
+    let outcomes = if validate_only {
+        vec![Ok(Outcome::Done); changes.len()]
+    } else {
+        topic_changes::commit(broker, changes.into_iter(), deadline).await
+    };
+    for (entry, outcome) in accepted.into_iter().zip(outcomes) {
+        entry.result = match outcome {
+            // Another client has added partitions, or has deleted the topic and may have created it again. The entry is checked again.
+            Ok(Outcome::OtherPartitions | Outcome::NoSuchTopic) => None,
+            outcome => Some(outcome.map(|_| ())),
+        };
+    }
+}
+
+/// Checks the entries that have no result yet. Returns `None` for the others, and for those whose check has not ended at the deadline.
+async fn check_all(
+    broker: &Broker,
+    entries: &[Entry<'_>],
+    deadline: Deadline,
+) -> Vec<Option<Result<Growth, Refused>>> {
+    let checks = stream::iter(0..entries.len()).map(|at| async move {
+        let entry = entries.get(at).filter(|entry| entry.result.is_none())?;
+        let checked = async {
+            let growth = check(broker, entry.asked)?;
+            check_schedules(broker, growth.0).await?;
+            Ok(growth)
+        };
+        Some((at, checked.await))
+    });
+    let mut checks = checks.buffer_unordered(SEARCHES_MAX);
+    let mut growths = vec![None; entries.len()];
+    while let Some(Some(checked)) = deadline.run(checks.next()).await {
+        if let Some((at, growth)) = checked
+            && let Some(slot) = growths.get_mut(at)
+        {
+            *slot = Some(growth);
+        }
+    }
+    growths
 }
 
 /// Refuses more partitions for a topic with recurring schedules: the next upsert of a key could reach another partition.
@@ -134,11 +205,8 @@ fn unknown() -> Refused {
     (Kafka::UnknownTopicOrPartition, why.into())
 }
 
-/// Checks a request. Returns the topic's id, its number of partitions, and the brokers of those to add.
-fn check(
-    broker: &Broker,
-    asked: &CreatePartitionsTopic,
-) -> Result<(TopicId, usize, Vec<Vec<i32>>), Refused> {
+/// Checks an entry of the request, and chooses the brokers of its new partitions.
+fn check(broker: &Broker, asked: &CreatePartitionsTopic) -> Result<Growth, Refused> {
     let image = broker.metadata.image();
     let topic = image
         .topics

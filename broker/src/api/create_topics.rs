@@ -1,7 +1,7 @@
 //! CreateTopics (key 19): versions 2 to 7.
 //!
 //! Partitions or replication factor -1 mean the broker's defaults (KIP-464). A manual assignment may name this cluster's brokers only. The
-//! response has the settings from v5 on, and the topic's id from v7 on. Topics are created independently of each other.
+//! response has the settings from v5 on, and the topic's id from v7 on. Each topic succeeds or fails by itself.
 
 use std::collections::BTreeMap;
 
@@ -20,8 +20,9 @@ use storage::units::TopicId;
 
 use super::{
     authorized,
-    auto_create::{self, Refused, Wish},
+    auto_create::{self, NewTopics, Refused, Wish},
     repeated::repeated,
+    topic_changes::Deadline,
 };
 
 /// The first version with the settings in the response.
@@ -35,6 +36,7 @@ pub(crate) async fn handle(
     version: i16,
     request: CreateTopicsRequest,
 ) -> CreateTopicsResponse {
+    let deadline = Deadline::after_ms(request.timeout_ms);
     let names: Vec<String> = request
         .topics
         .iter()
@@ -43,7 +45,8 @@ pub(crate) async fn handle(
     // Each repeated topic is refused once.
     let twice = repeated(names.iter().map(String::as_str));
     let mut not_yet_refused = twice.clone();
-    let mut results = Vec::with_capacity(request.topics.len());
+    let mut new_topics = NewTopics::new(broker);
+    let mut entries = Vec::with_capacity(request.topics.len());
     for topic in request.topics {
         let made = if twice.contains(topic.name.0.as_str()) {
             if !not_yet_refused.remove(topic.name.0.as_str()) {
@@ -55,12 +58,35 @@ pub(crate) async fn handle(
         {
             Err((code, "Authorization failed.".to_owned()))
         } else {
-            make(broker, caller, version, &topic, request.validate_only).await
+            add(broker, &mut new_topics, &topic, |partitions| {
+                if request.validate_only {
+                    return Ok(());
+                }
+                let charged = caller.mutate_partitions(partitions, version >= KNOWS_QUOTA);
+                charged.map_err(authorized::refused)
+            })
         };
-        let shows_configs = caller.may(Operation::DescribeConfigs, Resource::topic(&topic.name));
+        entries.push((topic.name, made));
+    }
+    // As in Kafka, validation returns an id, which the topic will not have.
+    let created = if request.validate_only {
+        drop(new_topics);
+        Vec::new()
+    } else {
+        new_topics.create(deadline).await
+    };
+    let accepted = entries.iter_mut().filter(|(_, made)| made.is_ok());
+    for ((_, made), created) in accepted.zip(created) {
+        if let Err(refused) = created {
+            *made = Err(refused);
+        }
+    }
+    let mut results = Vec::with_capacity(entries.len());
+    for (name, made) in entries {
+        let shows_configs = caller.may(Operation::DescribeConfigs, Resource::topic(&name));
         let result = CreatableTopicResult::default()
             .with_error_message(None)
-            .with_name(topic.name);
+            .with_name(name);
         results.push(match made {
             Ok(made) if !shows_configs && version >= WITH_CONFIGS => result
                 .with_topic_id(made.id)
@@ -83,12 +109,12 @@ struct Made {
     configs: BTreeMap<String, String>,
 }
 
-async fn make(
+/// Checks an entry of the request, and adds it to the topics to create.
+fn add(
     broker: &Broker,
-    caller: &Caller,
-    version: i16,
+    new_topics: &mut NewTopics<'_>,
     asked: &CreatableTopic,
-    validate_only: bool,
+    charge_quota: impl FnOnce(usize) -> Result<(), Refused>,
 ) -> Result<Made, Refused> {
     let configs = configs(broker, asked)?;
     let (partitions, replication_factor, assignments) = counts(broker, asked)?;
@@ -99,21 +125,8 @@ async fn make(
         configs: configs.clone(),
         assignments,
     };
-    let _accepted = auto_create::check(broker, &wish)?;
-    let id = if validate_only {
-        // As in Kafka, validation returns an id, which the topic will not have.
-        TopicId::new_v4()
-    } else {
-        caller
-            .mutate_partitions(
-                usize::try_from(partitions).unwrap_or(0),
-                version >= KNOWS_QUOTA,
-            )
-            .map_err(authorized::refused)?;
-        auto_create::create(broker, wish).await?
-    };
     Ok(Made {
-        id,
+        id: new_topics.add(wish, charge_quota)?,
         partitions,
         replication_factor,
         configs,

@@ -6,10 +6,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use data_plane::{
     Broker,
-    api::{
-        error_code::{self, Kafka},
-        lookup,
-    },
+    api::{error_code::Kafka, lookup},
     auth::Caller,
 };
 use kafka_compat::protocol::{
@@ -23,7 +20,11 @@ use metadata::{Command, Image, Topic};
 use security::acl::{Operation, Resource};
 use storage::units::TopicId;
 
-use super::{authorized, repeated::repeated};
+use super::{
+    authorized,
+    repeated::repeated,
+    topic_changes::{self, Deadline, TopicChange},
+};
 
 /// The first version whose clients know `THROTTLING_QUOTA_EXCEEDED`.
 const KNOWS_QUOTA: i16 = 5;
@@ -34,6 +35,7 @@ pub(crate) async fn handle(
     version: i16,
     request: DeleteTopicsRequest,
 ) -> DeleteTopicsResponse {
+    let deadline = Deadline::after_ms(request.timeout_ms);
     let asked: Vec<DeleteTopicState> = if version >= 6 {
         request.topics
     } else {
@@ -48,14 +50,36 @@ pub(crate) async fn handle(
             None => image.topic_by_id(topic.topic_id).is_some(),
         })
     };
-    broker.catch_up_unless(has_topics).await;
+    let caught_up = deadline.run(broker.catch_up_unless(has_topics)).await;
+    if caught_up.is_none() {
+        // This node cannot say that a topic does not exist.
+        let responses = asked.iter().map(|topic| {
+            let (code, why) = topic_changes::timed_out();
+            let name = topic.name.as_ref().map(|name| name.0.as_str());
+            refuse(answer(name, topic.topic_id), code, why)
+        });
+        return DeleteTopicsResponse::default().with_responses(responses.collect());
+    }
     let image = broker.metadata.image();
     let (doomed, mut responses) = validate(&image, caller, &asked);
+    let (mut accepted, mut changes) = (Vec::new(), Vec::new());
     for topic in doomed {
         let result = answer(Some(topic.name.as_str()), topic.id);
-        responses.push(match delete(broker, caller, version, topic).await {
-            Ok(()) => result,
-            Err(code) => refuse(result, code, code.to_string()),
+        if let Err(code) = check_allowed(broker, caller, version, topic) {
+            responses.push(refuse(result, code, code.to_string()));
+            continue;
+        }
+        accepted.push(result);
+        changes.push(TopicChange {
+            command: Command::DeleteTopic { topic_id: topic.id },
+            reserved: None,
+        });
+    }
+    let outcomes = topic_changes::commit(broker, changes.into_iter(), deadline).await;
+    for (result, outcome) in accepted.into_iter().zip(outcomes) {
+        responses.push(match outcome {
+            Ok(_) => result,
+            Err((code, why)) => refuse(result, code, why),
         });
     }
     DeleteTopicsResponse::default().with_responses(responses)
@@ -172,7 +196,8 @@ fn refuse(result: DeletableTopicResult, code: Kafka, why: String) -> DeletableTo
         .with_error_message(Some(StrBytes::from_string(why)))
 }
 
-async fn delete(
+/// Checks that topics may be deleted, and charges the client's quota.
+fn check_allowed(
     broker: &Broker,
     caller: &Caller,
     version: i16,
@@ -181,11 +206,7 @@ async fn delete(
     if !broker.config.get().delete_topic_enable {
         return Err(Kafka::TopicDeletionDisabled);
     }
-    caller.mutate_partitions(topic.partitions.len(), version >= KNOWS_QUOTA)?;
-    let outcome = broker
-        .change_metadata(Command::DeleteTopic { topic_id: topic.id })
-        .await;
-    outcome.map(|_| ()).map_err(|e| error_code::of_metadata(&e))
+    caller.mutate_partitions(topic.partitions.len(), version >= KNOWS_QUOTA)
 }
 
 impl super::ErrorCodes for DeleteTopicsResponse {

@@ -78,7 +78,7 @@ async fn ensure(
             .collect::<BTreeMap<_, _>>(),
     };
     match auto_create::create(broker, wish).await {
-        Ok(_) | Err((Kafka::TopicAlreadyExists, _)) => Ok(true),
+        Ok(()) | Err((Kafka::TopicAlreadyExists, _)) => Ok(true),
         Err((code, why)) => {
             tracing::warn!(topic, ?code, why, "cannot be made");
             Err(Kafka::CoordinatorNotAvailable)

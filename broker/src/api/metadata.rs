@@ -66,15 +66,23 @@ pub(super) async fn handle(
         topics.extend(visible.map(|t| describe(&image, t, &ask)));
     } else {
         let mut seen = HashSet::new();
+        let mut missing = Vec::new();
         for asked in request.topics.unwrap_or_default() {
             if !seen.insert((asked.name.clone(), asked.topic_id)) {
                 continue;
             }
             let topic = match asked.name {
-                Some(name) if asked.topic_id.is_nil() => by_name(broker, &name, &ask).await,
+                Some(name) if asked.topic_id.is_nil() => by_name(broker, &name, &ask)
+                    .unwrap_or_else(|| {
+                        missing.push((topics.len(), name));
+                        MetadataResponseTopic::default()
+                    }),
                 _ => by_id(&broker.metadata.image(), asked.topic_id, &ask),
             };
             topics.push(topic);
+        }
+        if !missing.is_empty() {
+            create(broker, &missing, &ask, &mut topics).await;
         }
     }
 
@@ -133,41 +141,61 @@ fn refused(version: i16, request: &MetadataRequest) -> MetadataResponse {
         .with_cluster_authorized_operations(NOT_ASKED)
 }
 
-async fn by_name(broker: &Broker, name: &TopicName, ask: &Ask<'_>) -> MetadataResponseTopic {
+/// Describes a topic, or returns its error. Returns `None` if the topic must be created first.
+fn by_name(broker: &Broker, name: &TopicName, ask: &Ask<'_>) -> Option<MetadataResponseTopic> {
     let resource = Resource::topic(name);
     let refused = |code| unknown(Some(name.clone()), TopicId::nil(), code, ask.version);
     if let Err(code) = ask.caller.check(Operation::Describe, resource) {
-        return refused(code);
+        return Some(refused(code));
     }
-    {
-        let image = broker.metadata.image();
-        if let Some(topic) = image.topics.get(name.0.as_str()) {
-            return describe(&image, topic, ask);
-        }
+    let image = broker.metadata.image();
+    if let Some(topic) = image.topics.get(name.0.as_str()) {
+        return Some(describe(&image, topic, ask));
     }
     if ask.may_create
         && let Err(code) = ask.caller.check_or_cluster(Operation::Create, resource)
     {
-        return refused(code);
+        return Some(refused(code));
     }
-    let created = if topic_name::refuse(&name.0).is_some() {
-        Err(Kafka::InvalidTopicException)
-    } else if ask.may_create {
-        auto_create::on_demand(broker, ask.caller, &name.0).await
-    } else {
-        Err(Kafka::UnknownTopicOrPartition)
-    };
+    if topic_name::refuse(&name.0).is_some() {
+        return Some(not_created(name, Kafka::InvalidTopicException, ask));
+    }
+    (!ask.may_create).then(|| not_created(name, Kafka::UnknownTopicOrPartition, ask))
+}
+
+/// Creates the missing topics, and describes each at its index in `topics`.
+async fn create(
+    broker: &Broker,
+    missing: &[(usize, TopicName)],
+    ask: &Ask<'_>,
+    topics: &mut [MetadataResponseTopic],
+) {
+    let names: Vec<_> = missing.iter().map(|(_, name)| name.0.as_str()).collect();
+    let results = auto_create::on_demand(broker, ask.caller, &names).await;
     let image = broker.metadata.image();
-    match (created, image.topics.get(name.0.as_str())) {
-        (Ok(()), Some(topic)) => describe(&image, topic, ask),
-        // The topic was created and deleted again meanwhile, so the client has to ask again.
-        (Ok(()), None) => refused(Kafka::LeaderNotAvailable),
-        (Err(code), _) => refused(code).with_topic_authorized_operations(authorized::operations(
-            ask.caller,
-            resource,
-            ask.operations,
-        )),
+    for ((at, name), created) in missing.iter().zip(results) {
+        let Some(slot) = topics.get_mut(*at) else {
+            continue;
+        };
+        *slot = match (created, image.topics.get(name.0.as_str())) {
+            (Ok(()), Some(topic)) => describe(&image, topic, ask),
+            // The topic was created and deleted again meanwhile, so the client has to ask again.
+            (Ok(()), None) => unknown(
+                Some(name.clone()),
+                TopicId::nil(),
+                Kafka::LeaderNotAvailable,
+                ask.version,
+            ),
+            (Err(code), _) => not_created(name, code, ask),
+        };
     }
+}
+
+/// Returns the error for a topic that does not exist, with the operations that the client would be allowed.
+fn not_created(name: &TopicName, code: Kafka, ask: &Ask<'_>) -> MetadataResponseTopic {
+    let operations = authorized::operations(ask.caller, Resource::topic(name), ask.operations);
+    unknown(Some(name.clone()), TopicId::nil(), code, ask.version)
+        .with_topic_authorized_operations(operations)
 }
 
 fn by_id(image: &Image, id: TopicId, ask: &Ask<'_>) -> MetadataResponseTopic {

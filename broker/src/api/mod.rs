@@ -80,6 +80,7 @@ mod share_group_heartbeat;
 mod share_group_state;
 mod share_state;
 mod sync_group;
+mod topic_changes;
 mod topic_name;
 mod topic_settings;
 mod txn_offset_commit;
@@ -87,6 +88,7 @@ mod update_features;
 mod write_txn_markers;
 
 pub(crate) use auto_create::min_insync;
+pub(crate) use topic_changes::PROPOSALS_MAX;
 pub(crate) use topic_settings::describe_topic;
 
 use std::sync::Arc;

@@ -216,6 +216,8 @@ impl Service {
             .with_configs(settings.collect());
         let asked = CreateTopicsRequest::default()
             .with_topics(vec![asked])
+            // The response describes the open partitions, so the call waits for them without a timeout.
+            .with_timeout_ms(0)
             .with_validate_only(request.validate_only);
         let answer =
             api::create_topics::handle(&self.broker, &Caller::node(), CREATE_TOPICS, asked).await;

@@ -3,12 +3,15 @@
 use std::{sync::Arc, time::Duration};
 
 use cluster::replicas::ReplicaManager;
-use metadata::{Command, Metadata};
+use futures::{StreamExt, stream};
+use metadata::{Command, Metadata, Topic};
 use partition::Registry;
 use settings::LiveConfig;
 use storage::units::TopicId;
 use tokio::{sync::watch, time::timeout};
 use tracing::{error, warn};
+
+use crate::api::PROPOSALS_MAX;
 
 /// The time after which a partition is tried again that could not be opened or removed because of a temporary problem.
 const RETRY_AFTER: Duration = Duration::from_secs(5);
@@ -40,18 +43,31 @@ async fn report_removed(
 ) {
     while removed.changed().await.is_ok() {
         let topics = removed.borrow_and_update().clone();
-        for topic_id in topics {
-            while metadata.image().deleting.contains_key(&topic_id) {
-                let command = Command::TopicFilesRemoved { topic_id, broker };
-                match metadata.propose(command).await {
-                    Ok(_) => break,
-                    Err(error) => {
-                        warn!(%topic_id, %error, "cannot report yet that a deleted topic's folders are gone");
-                        tokio::time::sleep(RETRY_AFTER).await;
-                    }
-                }
-            }
-        }
+        let report = |topic_id| report_topic(&metadata, broker, topic_id);
+        stream::iter(topics)
+            .for_each_concurrent(PROPOSALS_MAX, report)
+            .await;
+    }
+}
+
+/// Reports that the folders of one deleted topic are gone, unless the metadata has that already.
+async fn report_topic(metadata: &Metadata, broker: Option<i32>, topic_id: TopicId) {
+    let is_awaited = |topic: &Arc<Topic>| {
+        let mut partitions = topic.partitions.iter();
+        broker.is_none_or(|broker| partitions.any(|p| p.replicas.contains(&broker)))
+    };
+    while metadata
+        .image()
+        .deleting
+        .get(&topic_id)
+        .is_some_and(is_awaited)
+    {
+        let command = Command::TopicFilesRemoved { topic_id, broker };
+        let Err(error) = metadata.propose(command).await else {
+            return;
+        };
+        warn!(%topic_id, %error, "cannot report yet that a deleted topic's folders are gone");
+        tokio::time::sleep(RETRY_AFTER).await;
     }
 }
 

@@ -25,7 +25,7 @@ use coordinators::{
 };
 use data_plane::{
     Broker,
-    api::{FetchSessions, VerifiedBytes, in_flight::InFlight},
+    api::{FetchSessions, VerifiedBytes, in_flight::InFlight, partition_limit::PartitionLimit},
     auth::{Auth, OpenListeners},
     capacity::Capacity,
     for_tests::{self, ForTests},
@@ -157,7 +157,7 @@ impl Node {
             member: member.clone(),
             fetch_sessions: FetchSessions::new(Capacity::of_process().fetch_session_bytes()),
             verified_bytes: VerifiedBytes::new(config.scrub_bytes_per_second),
-            new_partitions: InFlight::default(),
+            partition_limit: PartitionLimit::default(),
             new_replay_jobs: InFlight::default(),
 
             schemas: schemas(&config),

@@ -16,7 +16,7 @@ use telemetry::{Loggers, Metrics};
 use tokio::time::timeout;
 
 use crate::{
-    api::{FetchSessions, in_flight::InFlight},
+    api::{FetchSessions, in_flight::InFlight, partition_limit::PartitionLimit},
     auth::{Auth, Caller},
     for_tests::ForTests,
     key_placements::KeyPlacements,
@@ -46,8 +46,8 @@ pub struct Broker {
     pub fetch_sessions: FetchSessions,
     /// The bytes of fetches that may be verified.
     pub verified_bytes: crate::api::VerifiedBytes,
-    /// The topics that this node creates or grows, each with its new number of partitions.
-    pub new_partitions: InFlight<usize>,
+    /// Counts the partitions, with those of topics that this node creates or grows.
+    pub partition_limit: PartitionLimit,
     /// The replay jobs that this node creates, each with its user.
     pub new_replay_jobs: InFlight<String>,
     /// The partitions that are open on this node.

@@ -10,6 +10,7 @@ mod fetch_verification;
 pub mod in_flight;
 pub mod lookup;
 mod nearest_replica;
+pub mod partition_limit;
 pub mod produce;
 mod service;
 mod share_fetch;

@@ -14,7 +14,7 @@ mod repairs;
 mod upkeep;
 
 use std::{
-    collections::{BTreeSet, HashMap},
+    collections::{BTreeSet, HashMap, HashSet},
     sync::{Arc, atomic::AtomicBool},
 };
 
@@ -145,6 +145,8 @@ pub struct Offline {
 pub(super) struct Followed {
     pub(super) topics: HashMap<TopicId, Arc<Topic>>,
     pub(super) config: Option<Arc<Config>>,
+    /// The deleted topics whose folders are gone, and for which the metadata still waits.
+    pub(super) removed: HashSet<TopicId>,
     /// Whether the node stops. No partition is opened or changes its role any more.
     pub(super) is_closed: bool,
 }

@@ -123,9 +123,10 @@ impl Registry {
             self.log_leaderships(&work);
         }
         work.dedup_by_key(|missing| missing.topic.id);
-        for missing in &work {
+        // Each topic has a file of its own, and parallel syncs share their commits.
+        for_each_parallel(OPEN_THREADS, &work, |missing| {
             self.record_created(missing.topic);
-        }
+        });
     }
 
     /// Logs the partitions of a cluster that this node has begun to lead. The controller has logged why.

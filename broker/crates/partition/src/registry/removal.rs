@@ -33,12 +33,17 @@ impl Registry {
             let had_folders = self.has_folders(topic) || self.created.count(*id) > 0;
             had_folders && !self.try_remove_topic(image, topic)
         });
+        // A topic stays in the image until its report is committed, which can take many reconciles.
+        let before = std::mem::take(&mut self.followed.lock().removed);
         let awaited = image
             .deleting
             .values()
             .filter(|topic| is_awaited(&topic.id));
-        let removed = awaited.filter(|topic| self.try_remove_topic(image, topic));
-        removed.map(|topic| topic.id).collect()
+        let removed = awaited
+            .filter(|topic| before.contains(&topic.id) || self.try_remove_topic(image, topic));
+        let removed: Vec<_> = removed.map(|topic| topic.id).collect();
+        self.followed.lock().removed = removed.iter().copied().collect();
+        removed
     }
 
     /// Removes the partitions of a deleted topic. Returns false if the next reconcile must try it again.

@@ -189,13 +189,14 @@ def reads_of_deliveries(node: MovableClockNode, window: Window, *, paused: bool)
     With `paused`, all records are due when the deliveries begin. Otherwise each is delivered at its time.
     """
     node.restart()
-    before = Reads.of(node.pid)
     if paused:
         pause_deliveries(node, True)
-        node.advance_to(window.start_ms + window.length_ms)
+    # A step of the clock reads all schedule keys, which must not count.
+    node.advance_to(window.start_ms + (window.length_ms if paused else -LEAD_MS))
+    before = Reads.of(node.pid)
+    if paused:
         pause_deliveries(node, False)
     else:
-        node.advance_to(window.start_ms - LEAD_MS)
         time.sleep((LEAD_MS + window.length_ms) / 1000)
     wait_until_idle(node)
     reads = Reads.of(node.pid) - before
@@ -256,7 +257,7 @@ def many_held(program: str, folder: str, wanted: list[str]) -> Iterator[Figures]
     """Runs the measures that share two million held records. The cold ones come last, because they empty the page cache."""
     lengths_and_records = {
         "backlog": (HOUR_MS // 2, 20_000),
-        "steady": (scaled(5_000), 5_000),
+        "steady": (scaled(20_000), 20_000),
         "lateness-warm": (scaled(5_000), 50_000),
         "cold": (HOUR_MS // 2, 20_000),
         "lateness-cold": (scaled(5_000), 50_000),

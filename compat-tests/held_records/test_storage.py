@@ -58,5 +58,6 @@ def test_the_fixture_lists_and_delivers_records_of_all_blocks(scratch: Path) -> 
             assert [row["value"] for row in node.rows("schedule", "list", "-t", topic)] == [text(number) for number in reversed(range(RECORDS))]
             assert pages_of_rare_key(topic, 3) == [[40, 20, 0]]
             assert pages_of_rare_key(topic, 2) == [[40, 20], [0]]
+            assert [row["event"] for row in node.rows("schedule", "history", "-t", topic, "-s", "k47")] == ["held"]
             node.rows("schedule", "fire", "-t", topic, "-s", "k47")
             wait_until("the delivery", lambda topic=topic: [record.value().decode() for record in read_all(node.kafka, topic, [0], WAIT_S).values()] == [text(47)], WAIT_S)

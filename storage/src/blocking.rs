@@ -6,7 +6,7 @@
 
 use std::{
     sync::atomic::{AtomicUsize, Ordering::Relaxed},
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use parking_lot::{Mutex, MutexGuard};
@@ -15,7 +15,7 @@ use tokio::{
     task::block_in_place,
 };
 
-/// How long a lock blocks the worker thread first. Most locks are free sooner, and it costs more to move the thread's other tasks.
+/// How long a lock or brief work may block the worker thread. Most end sooner, and it costs more to move the thread's other tasks.
 const TIMEOUT: Duration = Duration::from_millis(1);
 
 /// Runs `work`, which may block for long. The other tasks of a tokio worker thread move to another thread. Any thread may call this.
@@ -29,18 +29,60 @@ pub fn run_in_place<T>(work: impl FnOnce() -> T) -> T {
     }
 }
 
-/// Runs `work`, which blocks only on a slow disk. It keeps its worker thread, unless all other workers may be blocked by such work.
+/// Runs `work`, which blocks only on a slow disk. It keeps its worker thread, unless all other workers may be blocked by such work, or recent work was
+/// slow. A blocked worker may be the one that polls the sockets of all.
 pub fn run_briefly<T>(work: impl FnOnce() -> T) -> T {
     static RUNNING: AtomicUsize = AtomicUsize::new(0);
+    static SLOW_WORK: SlowWork = SlowWork::new();
+    let work = || SLOW_WORK.measure(work);
     let workers = Handle::try_current().map_or(0, |runtime| runtime.metrics().num_workers());
     let is_last_worker = RUNNING.fetch_add(1, Relaxed) + 1 >= workers;
-    let result = if is_last_worker {
+    let result = if is_last_worker || SLOW_WORK.is_recent() {
         run_in_place(work)
     } else {
         work()
     };
     RUNNING.fetch_sub(1, Relaxed);
     result
+}
+
+/// Remembers whether work has recently taken longer than [`TIMEOUT`].
+struct SlowWork {
+    /// The number of fast calls that must still follow the last slow one.
+    fast_calls_missing: AtomicUsize,
+}
+
+impl SlowWork {
+    const FAST_CALLS_NEEDED: usize = 64;
+
+    const fn new() -> Self {
+        Self {
+            fast_calls_missing: AtomicUsize::new(0),
+        }
+    }
+
+    fn is_recent(&self) -> bool {
+        self.fast_calls_missing.load(Relaxed) > 0
+    }
+
+    fn measure<T>(&self, work: impl FnOnce() -> T) -> T {
+        #[expect(clippy::disallowed_methods, reason = "only measures a span")]
+        let began = Instant::now();
+        let result = work();
+        self.note(began.elapsed());
+        result
+    }
+
+    fn note(&self, took: Duration) {
+        if took > TIMEOUT {
+            self.fast_calls_missing
+                .store(Self::FAST_CALLS_NEEDED, Relaxed);
+        } else {
+            // The update fails if the count is zero already.
+            let _ = (self.fast_calls_missing)
+                .fetch_update(Relaxed, Relaxed, |calls| calls.checked_sub(1));
+        }
+    }
 }
 
 /// Locks a mutex that may be held for long. If it is free, this costs as little as [`Mutex::lock`].
@@ -96,6 +138,19 @@ mod tests {
         let ended = receiver.recv_timeout(Duration::from_secs(30));
         runtime.shutdown_background();
         ended.unwrap();
+    }
+
+    #[test]
+    fn slow_work_is_recent_until_many_calls_were_fast() {
+        let slow_work = SlowWork::new();
+        slow_work.note(Duration::ZERO);
+        assert!(!slow_work.is_recent());
+        slow_work.note(2 * TIMEOUT);
+        for _ in 0..SlowWork::FAST_CALLS_NEEDED {
+            assert!(slow_work.is_recent());
+            slow_work.note(Duration::ZERO);
+        }
+        assert!(!slow_work.is_recent());
     }
 
     #[test]

@@ -30,7 +30,7 @@ const SEARCHES_MAX: usize = 16;
 
 /// A topic of the request.
 struct Entry<'a> {
-    asked: &'a CreatePartitionsTopic,
+    topic: &'a CreatePartitionsTopic,
     /// `None` until the topic has grown or is refused.
     result: Option<Result<(), Refused>>,
 }
@@ -66,10 +66,7 @@ pub(crate) async fn handle(
             let allowed = caller.check(Operation::Alter, Resource::topic(name));
             allowed.err().map(|code| Err(authorized::refused(code)))
         };
-        entries.push(Entry {
-            asked: topic,
-            result,
-        });
+        entries.push(Entry { topic, result });
     }
     while entries.iter().any(|entry| entry.result.is_none()) && !deadline.has_passed() {
         grow(
@@ -83,9 +80,9 @@ pub(crate) async fn handle(
         .await;
     }
     let mut results = Vec::with_capacity(entries.len());
-    for Entry { asked, result } in entries {
+    for Entry { topic, result } in entries {
         let grown = result.unwrap_or_else(|| Err(topic_changes::timed_out()));
-        let result = CreatePartitionsTopicResult::default().with_name(asked.name.clone());
+        let result = CreatePartitionsTopicResult::default().with_name(topic.name.clone());
         results.push(match grown {
             Ok(()) => result,
             Err((code, message)) => result
@@ -114,7 +111,7 @@ async fn grow(
     for (entry, growth) in entries.iter_mut().zip(growths) {
         let Some(growth) = growth else { continue };
         let change = growth.and_then(|(topic_id, existing, added)| {
-            let reserved = Some(check_files(broker, &entry.asked.name, entry.asked.count)?);
+            let reserved = Some(check_files(broker, &entry.topic.name, entry.topic.count)?);
             if !validate_only {
                 let charged = caller.mutate_partitions(added.len(), version >= KNOWS_QUOTA);
                 charged.map_err(authorized::refused)?;
@@ -149,7 +146,7 @@ async fn grow(
     }
 }
 
-/// Checks the entries that have no result yet. Returns `None` for the others, and for those whose check has not ended at the deadline.
+/// Checks the entries that have no result yet. Returns `None` for the others, and for those whose check has not ended in time.
 async fn check_all(
     broker: &Broker,
     entries: &[Entry<'_>],
@@ -158,7 +155,7 @@ async fn check_all(
     let checks = stream::iter(0..entries.len()).map(|at| async move {
         let entry = entries.get(at).filter(|entry| entry.result.is_none())?;
         let checked = async {
-            let growth = check(broker, entry.asked)?;
+            let growth = check(broker, entry.topic)?;
             check_schedules(broker, growth.0).await?;
             Ok(growth)
         };
@@ -166,10 +163,16 @@ async fn check_all(
     });
     let mut checks = checks.buffer_unordered(SEARCHES_MAX);
     let mut growths = vec![None; entries.len()];
-    while let Some(Some(checked)) = deadline.run(checks.next()).await {
+    let halfway = deadline.halfway();
+    let mut limit = deadline;
+    while let Some(Some(checked)) = limit.run(checks.next()).await {
         if let Some((at, growth)) = checked
             && let Some(slot) = growths.get_mut(at)
         {
+            if growth.is_ok() {
+                // A slow check of another topic must leave this one time for its commit.
+                limit = halfway;
+            }
             *slot = Some(growth);
         }
     }

@@ -35,6 +35,12 @@ impl Deadline {
         Self(timeout_ms.map(|ms| Instant::now() + Duration::from_millis(ms)))
     }
 
+    /// Returns the time halfway from now to this deadline.
+    pub(super) fn halfway(self) -> Self {
+        let now = Instant::now();
+        Self(self.0.map(|deadline| now + (deadline - now) / 2))
+    }
+
     /// Runs a future until the deadline. Returns `None` if the future has not ended by then.
     pub(super) async fn run<T>(self, future: impl Future<Output = T>) -> Option<T> {
         match self.0 {

@@ -130,7 +130,7 @@ pub fn own(broker: &Broker) -> NodeReport {
     own_settings.insert("time zone data".to_owned(), zones);
     let verdict = member.map(|member| member.clock().verdict());
     NodeReport {
-        key_samples: health::sample_keys(&broker.metadata.image(), &all),
+        key_samples: health::sample_keys(&broker.metadata.image(), &all, broker.now()),
         header_faults: HeaderFaults::of(&broker.metadata.image(), &all),
         misplaced_keys: MisplacedKeys::of(broker, &all),
         rates: Some(all.iter().map(|p| p.metrics.rates()).sum()),

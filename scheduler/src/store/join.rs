@@ -46,37 +46,37 @@ impl Size {
 }
 
 impl TimerStore {
-    /// Joins small runs of one file. Returns false if no file has enough of them. Blocks on the disk.
+    /// Joins runs of one file and size. Returns false if no file has enough of them. Blocks on the disk.
     pub fn join_runs(&mut self) -> Result<bool, StoreError> {
         let places = self.joinable().unwrap_or_default();
         let Some(first) = places.first().copied() else {
             return Ok(false);
         };
-        let small: Vec<Run> = places
+        let sources: Vec<Run> = places
             .iter()
             .filter_map(|at| self.runs.get(*at).cloned())
             .collect();
-        let mut merge = Merge::new(&small, None);
+        let mut merge = Merge::new(&sources, None);
         let mut entries = Vec::new();
         while let Some(entry) = merge.next()? {
             entries.push(entry);
         }
         let mut joined = None;
-        if let Some(span) = small.first().map(|run| run.info.file.span) {
+        if let Some(span) = sources.first().map(|run| run.info.file.span) {
             let file = self.file(span)?;
             joined = run::write(&file.file, file.len, file.name, &entries)?;
             if let Some(run) = &mut joined {
                 file.len = run.info.end();
                 file.unsynced = true;
-                // `join_runs` counts the HOLDs of all timers, also of those that were relocated later. The small runs
+                // `join_runs` counts the HOLDs of all timers, also of those that were relocated later. The source runs
                 // may know a better lower limit.
-                let known = small.iter().filter_map(|run| run.info.oldest_hold).min();
+                let known = sources.iter().filter_map(|run| run.info.oldest_hold).min();
                 let oldest = &mut run.info.oldest_hold;
                 *oldest = oldest.map(|hold| known.map_or(hold, |known| hold.max(known)));
             }
         }
-        let small: HashSet<_> = small.iter().map(|run| run.info.name()).collect();
-        self.runs.retain(|run| !small.contains(&run.info.name()));
+        let sources: HashSet<_> = sources.iter().map(|run| run.info.name()).collect();
+        self.runs.retain(|run| !sources.contains(&run.info.name()));
         self.runs.splice(first..first, joined).for_each(drop);
         Ok(true)
     }
@@ -88,12 +88,12 @@ impl TimerStore {
             let Some(size) = Size::of(run) else {
                 continue;
             };
-            let small = of_files.entry((run.info.file.span, size)).or_default();
-            small.push(at);
-            if small.len() >= size.runs_per_join(&self.options) {
-                let small = std::mem::take(small);
-                if self.can_be_one(&small) {
-                    return Some(small);
+            let sources = of_files.entry((run.info.file.span, size)).or_default();
+            sources.push(at);
+            if sources.len() >= size.runs_per_join(&self.options) {
+                let sources = std::mem::take(sources);
+                if self.can_be_one(&sources) {
+                    return Some(sources);
                 }
             }
         }

@@ -3,9 +3,9 @@
 use bytes::{Buf, Bytes};
 
 use super::{
-    FrameError, KIND_HOLD,
+    FrameError, FrameFormat, KIND_HOLD,
     block::{BLOCK_HEAD_LEN, Block},
-    kind,
+    kind, read_format,
 };
 use crate::{
     batch::{BatchHeader, BatchView},
@@ -102,6 +102,11 @@ impl HoldFrame {
             last_offset: Offset(view.header.last_offset()),
             blocks,
         }))
+    }
+
+    /// Returns whether the body of a HOLD has compressed blocks, so that a search of its bytes can miss a record.
+    pub fn is_compressed(mut body: &[u8]) -> bool {
+        read_format(&mut body) == Ok(FrameFormat::Hold3)
     }
 
     /// Whether the frame has this offset.

@@ -15,6 +15,7 @@ use super::{
 };
 use crate::{
     batch::{ATTR_HIDDEN, ATTR_TRANSACTIONAL, BatchHeader, seal_header},
+    blocking,
     record::{Record, RecordRef},
     units::{DueTime, Offset, ScheduleId, TimestampMs},
 };
@@ -23,6 +24,8 @@ use crate::{
 const BLOCK_BYTES_MAX: usize = 4 * 1024;
 /// The size of a block before compression. Text then takes about as much disk as an uncompressed block; smaller blocks compress badly.
 const COMPRESSED_BLOCK_BYTES_MAX: usize = 16 * 1024;
+/// Compressing more bytes takes over a millisecond, for which other tasks should not wait.
+const BRIEF_COMPRESSION_BYTES_MAX: usize = 256 * 1024;
 
 /// A record to hold, before its batch has an offset.
 #[derive(Clone, Debug)]
@@ -150,7 +153,12 @@ impl Holds {
         following: &[usize],
         answer: Option<Offset>,
     ) -> (BatchHeader, Bytes) {
-        let body = self.body(ID_BASE_OWN, following, answer);
+        let body = || self.body(ID_BASE_OWN, following, answer);
+        let body = if self.compresses && self.bytes.len() > BRIEF_COMPRESSION_BYTES_MAX {
+            blocking::run_in_place(body)
+        } else {
+            body()
+        };
         let header = BatchHeader {
             base_offset: 0,
             attributes: ATTR_HIDDEN | (original.attributes & ATTR_TRANSACTIONAL),

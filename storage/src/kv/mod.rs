@@ -4,6 +4,7 @@
 //! emptied is not opened, because an empty store would look like a new one, and its data would be lost without an error. [`runs`] is for large
 //! indexes whose entries expire.
 
+mod index_options;
 mod merging;
 pub mod runs;
 mod write_log;
@@ -15,38 +16,20 @@ use std::{
 };
 
 use rocksdb::{
-    BlockBasedOptions, DB, DBRecoveryMode, DEFAULT_COLUMN_FAMILY_NAME, DataBlockIndexType,
-    Direction, IteratorMode, Options, WriteBatch, WriteOptions, properties,
+    DB, DBRecoveryMode, DEFAULT_COLUMN_FAMILY_NAME, Direction, IteratorMode, Options, WriteBatch,
+    WriteOptions, properties,
 };
-use rustix::process::{Resource, getrlimit};
 use thiserror::Error;
 
-use self::write_log::Durability;
+use self::{index_options::IndexOptions, write_log::Durability};
 use crate::disk::{Disk, OpenMode, RealDisk};
 
 /// Memory for writes that are not in a table file yet. Little is enough, since metadata is small and changes rarely.
 const WRITE_BUFFER_BYTES: usize = 256 << 10;
-/// Memory for the unflushed writes of an index, which can get millions of keys. Two such buffers fit into [`INDEX_SPARE_BYTES`].
-const INDEX_WRITE_BUFFER_BYTES: usize = 16 << 20;
-const INDEX_SPARE_BYTES: u64 = 40 << 20;
-/// The share of a buffer that its Bloom filter takes. The filter spares the lookup of a new key a search of the buffer.
-const INDEX_BUFFER_FILTER_RATIO: f64 = 0.03;
-/// So many flushed buffers are merged into the first level at once.
-const INDEX_FLUSHES_PER_MERGE: i32 = 8;
-/// The largest size of the first level of an index, and the growth from each level to the next.
-const INDEX_FIRST_LEVEL_BYTES: u64 = 128 << 20;
-const INDEX_LEVEL_GROWTH: f64 = 8.0;
-/// The size of the files of the first level.
-const INDEX_FILE_BYTES: u64 = 64 << 20;
-/// A lookup that finds its key reads and verifies one block.
-const INDEX_BLOCK_BYTES: usize = 2 << 10;
-/// The limits of the open files of a store.
-const OPEN_FILES_MIN: i32 = 64;
-const OPEN_FILES_MAX: i32 = 1 << 16;
+/// The open files of a store that is not an index.
+const OPEN_FILES: i32 = 64;
 /// The most keys of one lookup. Each value that is found keeps its block in memory.
 const KEYS_PER_LOOKUP: usize = 128;
-/// The size of Bloom filters. With 10 bits, a lookup reads 1 % of the files that lack its key.
-const BITS_PER_KEY: f64 = 10.0;
 /// A file that shows that the store was created. It is beside the store's folder, so that an emptied folder is noticed.
 const MARKER: &str = "kv.initialised";
 /// Space that is reserved for the next start, which writes the records of the write-ahead log to a table file. Without it, a node that was killed on
@@ -228,14 +211,18 @@ impl Kv {
         options.set_paranoid_checks(true);
         // Torn records were removed before, so a record that RocksDB finds broken is damaged.
         options.set_wal_recovery_mode(DBRecoveryMode::TolerateCorruptedTailRecords);
-        match durability {
-            Durability::EachWrite => options.set_write_buffer_size(WRITE_BUFFER_BYTES),
-            Durability::Lazy => tune_for_index(&mut options),
-        }
-        options.set_max_open_files(match durability {
-            Durability::EachWrite => OPEN_FILES_MIN,
-            Durability::Lazy => open_files_of_index(),
-        });
+        let spare_bytes = match durability {
+            Durability::EachWrite => {
+                options.set_write_buffer_size(WRITE_BUFFER_BYTES);
+                options.set_max_open_files(OPEN_FILES);
+                SPARE_BYTES
+            }
+            Durability::Lazy => {
+                let index = IndexOptions::for_folder(path);
+                index.apply_to(&mut options);
+                index.spare_bytes()
+            }
+        };
         // With the default of 64 shards, each keeps one file open. Two files of a shard would read their filters again for each lookup.
         options.set_table_cache_num_shard_bits(0);
         options.set_keep_log_file_num(2);
@@ -255,10 +242,7 @@ impl Kv {
         Ok(Self {
             db,
             path: path.to_path_buf(),
-            spare_bytes: match durability {
-                Durability::EachWrite => SPARE_BYTES,
-                Durability::Lazy => INDEX_SPARE_BYTES,
-            },
+            spare_bytes,
         })
     }
 
@@ -390,34 +374,6 @@ impl Kv {
             source,
         }
     }
-}
-
-/// Sets the options of a store with many keys, which is often asked for keys that it does not have.
-fn tune_for_index(options: &mut Options) {
-    let mut blocks = BlockBasedOptions::default();
-    // The page cache has the blocks, and keys come in no order.
-    blocks.disable_cache();
-    blocks.set_bloom_filter(BITS_PER_KEY, false);
-    blocks.set_block_size(INDEX_BLOCK_BYTES);
-    blocks.set_data_block_index_type(DataBlockIndexType::BinaryAndHash);
-    options.set_block_based_table_factory(&blocks);
-    options.set_write_buffer_size(INDEX_WRITE_BUFFER_BYTES);
-    options.set_memtable_prefix_bloom_ratio(INDEX_BUFFER_FILTER_RATIO);
-    options.set_memtable_whole_key_filtering(true);
-    options.set_level_zero_file_num_compaction_trigger(INDEX_FLUSHES_PER_MERGE);
-    options.set_max_bytes_for_level_base(INDEX_FIRST_LEVEL_BYTES);
-    options.set_max_bytes_for_level_multiplier(INDEX_LEVEL_GROWTH);
-    // Larger levels have larger files, so that few descriptors suffice: 256 MiB in the third level.
-    options.set_target_file_size_base(INDEX_FILE_BYTES);
-    options.set_target_file_size_multiplier(2);
-}
-
-/// Returns a sixteenth of the process's open files. A lookup in a table that is not open reads its whole filter and index.
-fn open_files_of_index() -> i32 {
-    let files = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
-    i32::try_from(files / 16)
-        .unwrap_or(i32::MAX)
-        .clamp(OPEN_FILES_MIN, OPEN_FILES_MAX)
 }
 
 fn hex(bytes: &[u8]) -> String {

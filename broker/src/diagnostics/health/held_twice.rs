@@ -7,7 +7,7 @@ use std::{
 
 use metadata::Image;
 use partition::{Partition, held::read::Loader};
-use storage::units::TopicId;
+use storage::units::{TimestampMs, TopicId};
 use twox_hash::XxHash3_64;
 
 use super::{Problem, Reason, problem};
@@ -22,7 +22,11 @@ const KEYS_MAX: usize = 4_096;
 pub type KeySample = (TopicId, i32, u64);
 
 /// Returns the first keys of the partitions that a node leads. Blocks on the disk.
-pub fn sample_keys(image: &Image, partitions: &[Arc<Partition>]) -> Vec<KeySample> {
+pub fn sample_keys(
+    image: &Image,
+    partitions: &[Arc<Partition>],
+    now: TimestampMs,
+) -> Vec<KeySample> {
     let has_siblings = |partition: &Partition| {
         let topic = image.topic_by_id(partition.key.topic);
         topic.is_some_and(|topic| topic.partitions.len() > 1)
@@ -36,7 +40,8 @@ pub fn sample_keys(image: &Image, partitions: &[Arc<Partition>]) -> Vec<KeySampl
     for partition in keyed {
         let mut loader = Loader::new(partition.held());
         // Requests for the records report errors of the disk.
-        for (key, _) in partition.held().keys_from(b"", each).unwrap_or_default() {
+        let keys = partition.held().first_undelivered_keys(now, each);
+        for key in keys.unwrap_or_default() {
             if let Ok(Some(held)) = loader.load_by_key(&key) {
                 // An application may use one schedule key for the one-time records of several record keys.
                 let of_record = held.record.key.as_deref().map_or(0, XxHash3_64::oneshot);

@@ -69,9 +69,9 @@ impl Filter {
         self.content != Wanted::default() || self.is_recurring
     }
 
-    /// Whether the filter selects the records of one key.
-    pub(super) fn has_key(&self) -> bool {
-        self.content.key.is_some()
+    /// Returns whether the filter selects the records of one key, however late they are due.
+    pub(super) fn has_key_and_no_end(&self) -> bool {
+        self.content.key.is_some() && self.before == DueTime(i64::MAX)
     }
 
     pub(super) fn fits(&self, held: &HeldRecord) -> bool {

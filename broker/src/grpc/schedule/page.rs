@@ -11,7 +11,10 @@ use proto::admin::v1 as pb;
 use scheduler::ENDED;
 use storage::units::{DueTime, ScheduleId};
 
-use super::{filter::Filter, searched_page};
+use super::{
+    filter::Filter,
+    searched_page::{self, Timers},
+};
 use crate::grpc::{
     conversions::timestamp,
     names::scheduled_message,
@@ -29,25 +32,40 @@ pub(super) fn page(
     size: usize,
     with_values: bool,
 ) -> Result<Page, HeldError> {
-    let held = || filter.partitions.iter().map(|partition| partition.held());
-    let (mut entries, mut next, _) = firing_order::page(held(), from, filter.before, size)?;
-    // Later pages do not search: a key with many records would read the logs once for each page.
-    if filter.has_key()
-        && from == Position::at(filter.after)
+    let held = filter.partitions.iter().map(|partition| partition.held());
+    let (entries, next, _) = firing_order::page(held, from, filter.before, size)?;
+    let (messages, next) = load(topic, filter, (entries, next), with_values)?;
+    // Only the first page searches: a key with many records would read the logs once for each page.
+    let is_first = from == Position::at(filter.after);
+    if is_first
+        && messages.is_empty()
         && next.is_some()
-        && let Some(searched) = searched_page::first_page(filter, size)
+        && filter.has_key_and_no_end()
+        && let Some(timers) = searched_page::first_page(filter, size)
     {
-        (entries, next) = searched;
+        return load(topic, filter, timers, with_values);
     }
+    Ok((messages, next))
+}
+
+/// Reads the records of timers, and returns those that match the filter and fit into a page.
+fn load(
+    topic: &str,
+    filter: &Filter,
+    (entries, mut next): Timers,
+    with_values: bool,
+) -> Result<Page, HeldError> {
     let mut timers = vec![Vec::new(); filter.partitions.len()];
     for (_, which, entry) in &entries {
         if let Some(timers) = timers.get_mut(*which) {
             timers.push(*entry);
         }
     }
-    let records = held()
+    let records = filter
+        .partitions
+        .iter()
         .zip(&timers)
-        .map(|(held, timers)| Loader::new(held).load_all(timers));
+        .map(|(partition, timers)| Loader::new(partition.held()).load_all(timers));
     let mut records: Vec<_> = records.collect();
     let mut found = Vec::new();
     let mut bytes = 0;

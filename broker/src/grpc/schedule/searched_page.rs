@@ -11,12 +11,12 @@ use tokio::time::Instant;
 use super::filter::Filter;
 
 /// The longest search. A page token cannot continue it, and the client's deadline may be near.
-const SEARCH_TIMEOUT: Duration = Duration::from_secs(5);
+const SEARCH_TIMEOUT: Duration = Duration::from_secs(1);
 /// The clock is read once for so many records.
 const RECORDS_PER_CLOCK_READ: u64 = 64;
 
 /// The timers of a page, each with the index of its partition in the filter, and the position of the next page.
-type Timers = (Vec<(Position, usize, TimerEntry)>, Option<Position>);
+pub(super) type Timers = (Vec<(Position, usize, TimerEntry)>, Option<Position>);
 
 /// The first matches in firing order that a search has found so far.
 struct FirstMatches<'a> {
@@ -58,7 +58,7 @@ impl Searcher for FirstMatches<'_> {
     }
 }
 
-/// Returns the first `size` matches of a filter. Returns `None` if the search takes too long, meets damage, or a match changes meanwhile: the list in
+/// Returns the first `size` matches of a filter. Returns `None` if the search takes too long, finds damage, or a match changes meanwhile: the list in
 /// firing order handles all of these. Blocks on the disk.
 pub(super) fn first_page(filter: &Filter, size: usize) -> Option<Timers> {
     let mut search = FirstMatches {

@@ -8,7 +8,7 @@ use rocksdb::{
 };
 
 use super::{MARKS, OWNER_LEN, Owner, Rule, Value};
-use crate::kv::{BITS_PER_KEY, merging::Merging};
+use crate::kv::{index_options::BITS_PER_KEY, merging::Merging};
 
 const BLOCK_BYTES: usize = 4 << 10;
 /// The largest size of merged files. The removal of an owner can delete whole files.

@@ -347,7 +347,7 @@ impl Log {
         self.send_sync_request(request, writer.tail_for_journal());
     }
 
-    /// Works like [`Self::request_sync`], but unlocks the log first: the thread that wakes up needs the lock at once.
+    /// Unlocks the log, and then requests a sync as the policy demands. The sync thread needs the lock as soon as it wakes up.
     pub(super) fn unlock_and_request_sync(
         &self,
         mut writer: MutexGuard<'_, Writer>,
@@ -355,7 +355,7 @@ impl Log {
     ) {
         let request = writer.progress.request_sync(policy);
         let tail = writer.tail_for_journal();
-        // A request that may wait must be in the queue before another append can hurry it.
+        // A request that may wait must be in the queue before another append requests an earlier sync.
         if !matches!(request, Some(SyncRequest::Soon { by: Some(_), .. })) {
             drop(writer);
         }

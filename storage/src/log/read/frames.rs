@@ -19,7 +19,7 @@ const SMALL_FRAMES_BYTES_MAX: usize = 8 << 10;
 
 /// A frame that has a wanted offset.
 #[derive(Debug)]
-pub(super) struct FoundFrame {
+pub(super) struct LocatedFrame {
     pub(super) position: u64,
     pub(super) header: BatchHeader,
     /// The bytes of the frame with its header, if the search has read them. They are not verified.
@@ -172,7 +172,7 @@ impl<'a> Frames<'a> {
     pub(super) fn find(
         segment: &'a Segment,
         offset: Offset,
-    ) -> Result<Option<FoundFrame>, ReadError> {
+    ) -> Result<Option<LocatedFrame>, ReadError> {
         let Some((start, small_len)) = search_start(segment, offset) else {
             return Ok(None);
         };
@@ -184,7 +184,7 @@ impl<'a> Frames<'a> {
         }
         let (position, header) = frames.next_where(|_, last| last >= offset)?;
         let bytes = frames.buffered(position).get(..header.total_len());
-        let found = FoundFrame {
+        let found = LocatedFrame {
             position,
             header,
             bytes: bytes.map(Bytes::copy_from_slice),

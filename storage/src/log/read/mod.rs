@@ -15,7 +15,7 @@ use std::{ops::ControlFlow, sync::Arc};
 
 use bytes::Bytes;
 
-use self::frames::{FoundFrame, Frames, next_base, verify_offsets};
+use self::frames::{Frames, LocatedFrame, next_base, verify_offsets};
 pub use self::{
     batches::Batches,
     result::{Chunk, FileSlice, ReadResult},
@@ -175,7 +175,7 @@ impl Log {
     fn with_frame_at<T>(
         &self,
         offset: Offset,
-        read: impl FnOnce(&Arc<Segment>, FoundFrame) -> Result<T, ReadError>,
+        read: impl FnOnce(&Arc<Segment>, LocatedFrame) -> Result<T, ReadError>,
     ) -> Result<Option<T>, ReadError> {
         for segment in self.segments_from(offset).iter() {
             if let Some(found) = Frames::find(segment, offset)? {
@@ -360,7 +360,7 @@ fn header_with_body_at(
     parse_header(segment, position, &bytes)
 }
 
-/// Does the work of [`header_with_body_at`] for bytes that are read already.
+/// Parses the header at a position, and returns it with the first bytes of the body. Fails if it does not fit the segment.
 fn parse_header(
     segment: &Segment,
     position: u64,

@@ -42,7 +42,7 @@ impl Log {
         })
     }
 
-    /// Lets the disk begin to read the bytes that [`Self::frame_at`] needs first.
+    /// Prefetches the bytes that [`Self::frame_at`] needs first.
     pub fn prefetch_frame(&self, offset: Offset) {
         if let Some(segment) = self.segments_from(offset).first()
             && let Some(((position, _), small_len)) = search_start(segment, offset)
@@ -60,7 +60,7 @@ impl StoredFrame {
         self.header.total_len() - HEADER_LEN
     }
 
-    /// Whether the segment was removed.
+    /// Returns whether the segment was removed.
     pub fn is_gone(&self) -> bool {
         self.segment.strong_count() == 0
     }
@@ -92,7 +92,7 @@ impl StoredFrame {
         Ok(bytes.into())
     }
 
-    /// Lets the disk begin to read a part of the body.
+    /// Prefetches a part of the body.
     pub(super) fn prefetch(&self, part: Range<usize>) {
         if self.body.is_none()
             && let Some(segment) = self.segment.upgrade()

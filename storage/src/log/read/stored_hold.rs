@@ -132,7 +132,7 @@ impl StoredHold {
         }
     }
 
-    /// Lets the disk begin to read the entry at `index`, and the table that says where its record is.
+    /// Prefetches the entry at `index`, and the table that says where its record is.
     pub fn prefetch_entry(&self, index: usize) {
         self.frame
             .prefetch(entry_position(index)..entry_position(index + 1));
@@ -189,7 +189,7 @@ impl StoredHold {
         Ok(None)
     }
 
-    /// Lets the disk begin to read the record of an entry. [`StoredHold::record`] reports errors.
+    /// Prefetches the record of an entry. [`StoredHold::record`] reports errors.
     pub fn prefetch_record(&mut self, entry: &HoldEntry) {
         if let Ok(block) = self.block_range(entry.block()) {
             self.frame.prefetch(block);

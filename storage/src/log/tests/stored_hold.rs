@@ -123,7 +123,7 @@ fn no_damaged_byte_gives_another_record() {
         let body_len = log.frame_at(Offset(0)).unwrap().unwrap().body_len();
         let write = |at: usize, byte: u8| {
             file.write_all_at(&mut [std::io::IoSlice::new(&[byte])], at as u64)
-                .unwrap()
+                .unwrap();
         };
         // All bytes of a value are alike.
         for at in (body_at..body_at + body_len).filter(|at| whole[*at] != b' ' || at % 500 == 0) {

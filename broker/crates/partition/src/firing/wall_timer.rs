@@ -101,7 +101,11 @@ async fn wait(timer: &AsyncFd<OwnedFd>, at: TimestampMs) -> io::Result<()> {
             Ok(rustix::io::read(fd.get_ref(), &mut expirations)?)
         });
         match read {
-            Ok(Ok(_)) => return Ok(()),
+            Ok(Ok(_)) => {
+                // The timer expires once. The next wait need not try a read first.
+                ready.clear_ready();
+                return Ok(());
+            }
             Ok(Err(e)) if e.raw_os_error() == Some(Errno::CANCELED.raw_os_error()) => {
                 return Ok(());
             }

@@ -71,8 +71,8 @@ impl HeldRecords {
             return Ok((self.lock(), SettledRecords::default()));
         }
         let read = || self.lock_and_read(accepted);
-        // A few lookups take less time than moving the other tasks to another thread.
-        if accepted.cancels.len() + accepted.keys.len() < BULK_LOOKUP_MIN {
+        // The lookup of a few keys mostly takes less time than moving the other tasks to another thread. A cancel by id reads old parts of the log.
+        if accepted.cancels.is_empty() && accepted.keys.len() < BULK_LOOKUP_MIN {
             blocking::run_briefly(read)
         } else {
             blocking::run_in_place(read)

@@ -228,7 +228,7 @@ struct PlannedRead<'a> {
     /// The position of the timer in the chunk.
     number: usize,
     timer: &'a TimerEntry,
-    /// Whether the record is prefetched. The kernel itself reads ahead those that follow each other, and a single read has no other to share its wait with.
+    /// Whether the record is prefetched. The kernel itself reads ahead records that follow each other, and prefetching does not help a single read.
     is_scattered: bool,
 }
 

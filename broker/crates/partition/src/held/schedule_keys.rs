@@ -8,7 +8,7 @@ use scheduler::{RunPlaces, TimerEntry};
 use storage::{
     kv::KvError,
     log::AppendError,
-    units::{DueTime, Offset, ScheduleId},
+    units::{DueTime, Offset, ScheduleId, TimestampMs},
 };
 
 use super::{
@@ -18,6 +18,9 @@ use super::{
     read::{HeldRecord, Loader},
     state::refused,
 };
+
+/// The most keys of delivered records that a sample skips for each key that it wants.
+const DELIVERED_KEYS_SKIPPED: usize = 32;
 
 /// The timer and the record of a schedule key.
 type KeyedRecord = (TimerEntry, HeldRecord);
@@ -192,6 +195,33 @@ impl HeldRecords {
         Ok(self.keys.entries(self.key, from, max)?)
     }
 
+    /// Returns up to `max` of the first schedule keys that have a schedule, or a record that is due after `now`. The index keeps the keys of delivered records until a sweep,
+    /// and a limited number of these are skipped. Blocks on the disk.
+    pub fn first_undelivered_keys(
+        &self,
+        now: TimestampMs,
+        max: usize,
+    ) -> Result<Vec<Bytes>, HeldError> {
+        let mut keys = Vec::new();
+        let mut from = Vec::new();
+        for _ in 0..=DELIVERED_KEYS_SKIPPED {
+            let entries = self.keys_from(&from, max)?;
+            let Some((last, _)) = entries.last() else {
+                break;
+            };
+            from = [last, &[0][..]].concat();
+            let undelivered = entries
+                .into_iter()
+                .filter(|(_, keyed)| keyed.repeats || keyed.due.0 > now.0);
+            keys.extend(undelivered.map(|(key, _)| key));
+            if keys.len() >= max {
+                break;
+            }
+        }
+        keys.truncate(max);
+        Ok(keys)
+    }
+
     /// Returns whether a record with a schedule key was ever held here.
     pub fn has_keys(&self) -> bool {
         !matches!(self.keys.is_ahead(self.key, Offset(0)), Ok(false))
@@ -278,7 +308,6 @@ fn has_key(loader: &mut Loader<'_>, entry: &TimerEntry, key: &Bytes) -> Result<b
 #[cfg(test)]
 mod tests {
     use kafka_compat::record_headers::SCHEDULE_KEY;
-    use storage::units::TimestampMs;
 
     use super::*;
     use crate::testing::{HOUR, T0, World};
@@ -324,6 +353,27 @@ mod tests {
         held.promote_committed(now).unwrap();
         assert!(held.checkpoint_timers(1, now).unwrap());
         assert!(held.lock().timers.has_outdated(&places));
+    }
+
+    #[tokio::test]
+    async fn a_sample_skips_the_keys_of_delivered_records() {
+        let mut world = World::new();
+        for key in 0..50 {
+            let headers = vec![
+                ("chronos-deliver-at", (T0 + 5).to_string()),
+                (SCHEDULE_KEY, format!("a{key}")),
+            ];
+            world.produce(&[(headers, "v")]).unwrap();
+        }
+        for key in ["x", "y", "z"] {
+            hold(&world, key);
+        }
+        world.tick(T0 + 5);
+        let keys = world
+            .partition
+            .held()
+            .first_undelivered_keys(world.now(), 2);
+        assert_eq!(keys.unwrap(), ["x", "y"]);
     }
 
     /// The log is read for the timers alone. Producers look keys up meanwhile, and it may fail halfway.

@@ -110,12 +110,13 @@ impl UnitFacts {
 
     fn read_hidden(&mut self, frame: &BatchView, wanted: &Wanted) -> Result<(), FrameError> {
         let body = frame.records();
-        let has_key =
-            || (wanted.key.as_ref()).is_some_and(|key| memmem::find(&body, key).is_some());
+        let may_have =
+            |key: &Bytes| HoldFrame::is_compressed(&body) || memmem::find(&body, key).is_some();
+        let may_have_key = || wanted.key.as_ref().is_some_and(may_have);
         if let Some(head) = UnitHead::parse(&frame.header, &body)? {
             self.unread_frames = head.following_frames;
             let lacks_record = wanted.held.values().any(Option::is_none);
-            if let Some(hold) = (lacks_record || has_key()).then(|| HoldFrame::parse(frame)) {
+            if let Some(hold) = (lacks_record || may_have_key()).then(|| HoldFrame::parse(frame)) {
                 hold?.map_or(Ok(()), |hold| self.read_hold(&hold, wanted))?;
             }
         } else if wanted.held.is_empty() {

@@ -25,7 +25,7 @@ use crate::{
 };
 
 /// The fire loop need not learn at once of records that are due later than this from now.
-const DISTANT_MS: i64 = 1_000;
+const LAZY_WAKE_DELAY_MS_MIN: i64 = 1_000;
 
 /// Where and how a producer's batch is appended.
 #[derive(Debug)]
@@ -243,7 +243,7 @@ impl ProducedBatch<'_> {
         let (held, duplicates) = (accepted.held(), accepted.duplicates);
         let changes_timers =
             held > 0 || !accepted.cancels.is_empty() || !accepted.redirects.is_empty();
-        let urgency = if accepted.may_be_due_by(DueTime(self.now.0 + DISTANT_MS)) {
+        let urgency = if accepted.may_be_due_by(DueTime(self.now.0 + LAZY_WAKE_DELAY_MS_MIN)) {
             Urgency::Now
         } else {
             Urgency::Soon

@@ -31,7 +31,7 @@ pub(super) enum Event {
     Retry(Arc<Partition>, EpochKey),
     /// It is time to read records again that the disk did not return.
     RetryUnreadable(Arc<Partition>, EpochKey),
-    /// It is time to take the changes that have not woken the loop.
+    /// The poll interval has passed.
     Poll,
 }
 

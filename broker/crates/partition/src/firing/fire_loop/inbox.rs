@@ -84,7 +84,7 @@ impl FireHandle {
         self.watch_with(partition, Urgency::Now);
     }
 
-    /// Does the work of [`Self::watch`], and wakes the loop only if the change needs that.
+    /// Passes a partition whose held records changed to its fire loop. Wakes the loop only if the change needs that.
     pub fn watch_with(&self, partition: &Arc<Partition>, urgency: Urgency) {
         if let Some(inbox) = self.inbox(partition.key) {
             let key = epoch_key(partition);

@@ -10,7 +10,7 @@ use data_plane::{
     Broker,
     api::{
         error_code::{self, Kafka},
-        partition_limit::{ReservedPartitions, TooManyPartitions},
+        partition_limit::ReservedPartitions,
     },
     auth::Caller,
 };
@@ -274,12 +274,7 @@ pub(super) fn check_files(
     let reserved = broker
         .partition_limit
         .reserve(topic, count, files / 2, image);
-    reserved.map_err(|TooManyPartitions { existing, added }| {
-        let why = format!(
-            "This broker has {existing} partitions; with {added} more they would need over half of the {files} files that it may open."
-        );
-        (Kafka::InvalidPartitions, why)
-    })
+    reserved.map_err(topic_changes::too_many_partitions)
 }
 
 /// Returns the `min.insync.replicas` that a topic with so many replicas gets in a cluster that does not share its settings. `None` if it needs no value

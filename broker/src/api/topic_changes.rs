@@ -1,6 +1,7 @@
 //! Proposes the changes of a request that creates, deletes or grows many topics, and ends the request at its `timeout_ms`.
 //!
-//! Each topic has its own command. Commands that are proposed at the same time share the syncs of the metadata log.
+//! Each topic has its own command. Commands that are proposed at the same time share the syncs of the metadata log. Near the limit of partitions, they
+//! are proposed one by one, so that each sees what other nodes have added.
 
 use std::time::Duration;
 
@@ -8,11 +9,11 @@ use data_plane::{
     Broker,
     api::{
         error_code::{self, Kafka},
-        partition_limit::ReservedPartitions,
+        partition_limit::{ReservedPartitions, TooManyPartitions},
     },
 };
 use futures::{StreamExt, stream::FuturesUnordered};
-use metadata::{Command, Outcome};
+use metadata::{Command, Metadata, Outcome};
 use tokio::time::{Instant, timeout_at};
 
 use super::auto_create::Refused;
@@ -61,6 +62,17 @@ pub(super) fn timed_out() -> Refused {
     (Kafka::RequestTimedOut, why.into())
 }
 
+/// Returns the error for a topic that would exceed the limit of partitions.
+pub(super) fn too_many_partitions(
+    TooManyPartitions { existing, added }: TooManyPartitions,
+) -> Refused {
+    let files = data_plane::capacity::files();
+    let why = format!(
+        "This broker has {existing} partitions; with {added} more they would need over half of the {files} files that it may open. That number includes other topics that are being created."
+    );
+    (Kafka::InvalidPartitions, why)
+}
+
 /// A checked change of one topic.
 pub(super) struct TopicChange {
     pub(super) command: Command,
@@ -77,21 +89,42 @@ pub(super) async fn commit(
     changes: impl ExactSizeIterator<Item = TopicChange>,
     deadline: Deadline,
 ) -> Vec<Result<Outcome, Refused>> {
-    let proposals = changes.map(|TopicChange { command, reserved }| {
-        let metadata = broker.metadata.clone();
-        async move {
-            let outcome = metadata.propose(command).await;
-            drop(reserved);
-            outcome.map_err(|error| (error_code::of_metadata(&error), error.to_string()))
-        }
-    });
-    let results = spawn_all(proposals, deadline).await;
+    let count = changes.len();
+    let mut changes = changes.peekable();
+    let mut results = Vec::with_capacity(count);
+    while let Some(next) = changes.peek().filter(|_| !deadline.has_passed()) {
+        let image = broker.metadata.image();
+        let is_far =
+            |reserved: &ReservedPartitions| reserved.is_far_from_limit(&image, image.brokers.len());
+        let together = if next.reserved.as_ref().is_none_or(is_far) {
+            count
+        } else {
+            1
+        };
+        let proposals = changes
+            .by_ref()
+            .take(together)
+            .map(|change| propose(broker.metadata.clone(), change));
+        results.extend(spawn_all(proposals, deadline).await);
+    }
+    results.resize_with(count, || None);
     if results.iter().flatten().any(Result::is_ok) {
         let version = broker.metadata.image().version;
         deadline.run(broker.registry.reconciled_to(version)).await;
     }
     let or_timed_out = |result: Option<_>| result.unwrap_or_else(|| Err(timed_out()));
     results.into_iter().map(or_timed_out).collect()
+}
+
+async fn propose(metadata: Metadata, change: TopicChange) -> Result<Outcome, Refused> {
+    if let Some(reserved) = &change.reserved {
+        reserved
+            .check_again(&metadata.image())
+            .map_err(too_many_partitions)?;
+    }
+    let outcome = metadata.propose(change.command).await;
+    drop(change.reserved);
+    outcome.map_err(|error| (error_code::of_metadata(&error), error.to_string()))
 }
 
 /// Runs futures as tasks, [`PROPOSALS_MAX`] at a time. Returns their outputs in order; `None` for those that have not ended at the deadline.

@@ -112,7 +112,10 @@ class TransactionalTimers(Load):
         while not self.stop.wait(rng.uniform(0, 0.3)):
             try:
                 p = self.run_transaction(p or self.new_sender(transactional_id), transactional_id, rng)
-            except KafkaException:
+            except (KafkaException, SystemError) as error:
+                # confluent-kafka wraps a fatal error in a SystemError if it calls a delivery callback before it returns.
+                if isinstance(error, SystemError) and not isinstance(error.__cause__, KafkaException):
+                    raise
                 self.counts["failed transactions"] += 1
                 p = None
         self.new_sender(transactional_id)

@@ -21,6 +21,9 @@ use crate::grpc::{
     pages::{self, PAGE_BYTES_MAX},
 };
 
+/// A search is worth its time if less than one of so many records in firing order matches.
+const RARE_MATCHES_ONE_IN: usize = 10;
+
 /// A page, and the start of the next one; `None` after the last page.
 type Page = (Vec<pb::ScheduledMessage>, Option<Position>);
 
@@ -38,7 +41,7 @@ pub(super) fn page(
     // Only the first page searches: a key with many records would read the logs once for each page.
     let is_first = from == Position::at(filter.after);
     if is_first
-        && messages.is_empty()
+        && messages.len() * RARE_MATCHES_ONE_IN < size
         && next.is_some()
         && filter.has_key_and_no_end()
         && let Some(timers) = searched_page::first_page(filter, size)

@@ -28,6 +28,7 @@ pub struct ReservedPartitions {
     counts: Arc<Mutex<Counts>>,
     topic: String,
     count: usize,
+    limit: usize,
 }
 
 #[derive(Debug, Default)]
@@ -82,7 +83,30 @@ impl PartitionLimit {
             counts: Arc::clone(&self.0),
             topic: topic.to_owned(),
             count,
+            limit,
         })
+    }
+}
+
+impl ReservedPartitions {
+    /// Returns whether the limit would hold even if each of so many nodes added all that this one has reserved. Nodes do not know each other's
+    /// reservations.
+    pub fn is_far_from_limit(&self, image: &Image, nodes: usize) -> bool {
+        let mut counts = self.counts.lock();
+        counts.recount(image);
+        counts.existing + counts.added * nodes <= self.limit
+    }
+
+    /// Checks that these partitions still fit. Other nodes may have added some since the reservation.
+    pub fn check_again(&self, image: &Image) -> Result<(), TooManyPartitions> {
+        let mut counts = self.counts.lock();
+        counts.recount(image);
+        let existing = counts.existing;
+        let added = self.count.saturating_sub(partitions_of(image, &self.topic));
+        if existing + added > self.limit {
+            return Err(TooManyPartitions { existing, added });
+        }
+        Ok(())
     }
 }
 
@@ -173,6 +197,18 @@ mod tests {
         assert_eq!(reserve("b", 1).unwrap_err(), too_many(2, 9));
         drop(large);
         assert_eq!(reserve("b", 4).unwrap_err(), too_many(2, 9));
+    }
+
+    #[test]
+    fn a_reservation_notices_the_partitions_of_other_nodes() {
+        let reserved = PartitionLimit::default()
+            .reserve("a", 3, LIMIT, Arc::default)
+            .unwrap();
+        assert!(reserved.is_far_from_limit(&Image::default(), 3));
+        assert!(!reserved.is_far_from_limit(&Image::default(), 4));
+        let image = with_topic("b", 8);
+        assert!(!reserved.is_far_from_limit(&image, 1));
+        assert_eq!(reserved.check_again(&image), Err(too_many(8, 3)));
     }
 
     #[test]

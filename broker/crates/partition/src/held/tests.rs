@@ -140,6 +140,16 @@ fn the_cache_has_no_frame_of_an_earlier_leadership() {
     }
 }
 
+#[test]
+fn the_checkpoint_of_a_stop_covers_records_that_the_fire_loop_has_not_seen() {
+    let world = World::new();
+    world.hold(T0 + HOUR);
+    let held = world.partition.held();
+    assert!(held.checkpoint_at_stop(world.now()).unwrap());
+    let state = held.lock();
+    assert_eq!((state.timers.len(), state.timers.changes()), (1, 0));
+}
+
 /// A replica that began after the first HOLD was deleted leads after a kill, with the copy above its high watermark.
 #[tokio::test]
 async fn a_checkpoint_does_not_cover_a_record_whose_only_copy_is_not_committed() {

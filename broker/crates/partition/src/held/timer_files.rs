@@ -28,6 +28,13 @@ impl HeldRecords {
         Ok(())
     }
 
+    /// Writes the last checkpoint of the timers before the node stops. The fire loop has ended, perhaps before it moved the latest records
+    /// to the timers. Blocks on the disk.
+    pub fn checkpoint_at_stop(&self, now: TimestampMs) -> io::Result<bool> {
+        self.promote_committed(now).map_err(io::Error::other)?;
+        self.checkpoint_timers(1, now)
+    }
+
     /// Writes a checkpoint of the timers if any changed since the last one. Returns the offset of the oldest HOLD frame that still has a held
     /// record; `None` if there is none. The frames that fired or cancelled the records of older HOLD frames are durable on all in-sync
     /// replicas, so the older ones can be removed. Blocks on the disk.

@@ -28,7 +28,7 @@ impl Registry {
         let now = self.options.clock.wall();
         let online = self.online();
         for_each_parallel(CLOSE_THREADS, &online, |partition| {
-            checkpoint_timers_of(partition, 1, now);
+            log_failed_checkpoint(partition, partition.held().checkpoint_at_stop(now));
             if let Err(error) = partition.log().close(now.0) {
                 error!(topic = %partition.topic, partition = partition.key.index, %error,
                        "closing the log failed; the next start recovers it");
@@ -66,7 +66,7 @@ impl Registry {
     pub fn checkpoint_timers(&self, changes: u64, stopped: &CancellationToken) {
         let now = self.options.clock.wall();
         for partition in until(stopped, self.online()) {
-            checkpoint_timers_of(&partition, changes, now);
+            log_failed_checkpoint(&partition, partition.held().checkpoint_timers(changes, now));
         }
     }
 
@@ -200,8 +200,8 @@ pub(super) fn until<T>(stopped: &CancellationToken, items: Vec<T>) -> impl Itera
     items.into_iter().take_while(|_| !stopped.is_cancelled())
 }
 
-fn checkpoint_timers_of(partition: &Partition, changes: u64, now: TimestampMs) {
-    if let Err(error) = partition.held().checkpoint_timers(changes, now)
+fn log_failed_checkpoint(partition: &Partition, written: io::Result<bool>) {
+    if let Err(error) = written
         && error.kind() != io::ErrorKind::TimedOut
     {
         warn!(topic = %partition.topic, partition = partition.key.index, %error,

@@ -36,13 +36,22 @@ def free_port():
     raise RuntimeError("no free port")
 
 
-def produce_request(topic):
+def produce_request(topic: str, value: bytes = b"v") -> bytes:
     """Returns a Produce request of version 7 with acks=all and one record for partition 0."""
     name = topic.encode()
-    records = batch([Record()], timestamp=int(time.time() * 1000))
+    records = batch([Record(value=value)], timestamp=int(time.time() * 1000))
     body = struct.pack(">hhih", 0, 7, 1, -1) + struct.pack(">hhi", -1, -1, 30_000)
     body += struct.pack(">ih", 1, len(name)) + name + struct.pack(">iii", 1, 0, len(records)) + records
     return struct.pack(">i", len(body)) + body
+
+
+def produce_error(response: bytes) -> int | None:
+    """Returns the error code in a response to `produce_request`; None if the response is cut off."""
+    if len(response) <= 14:
+        return None
+    # Before the error code are: length, correlation id, one topic with its name, and one partition with its index.
+    at = 4 + 4 + 4 + 2 + struct.unpack_from(">h", response, 12)[0] + 4 + 4
+    return int(struct.unpack_from(">h", response, at)[0])
 
 
 class Failed(Exception):
@@ -153,9 +162,7 @@ class Broker:
                 answer = client.recv(4096)
         except OSError:
             return False
-        # Before the error code are: length, correlation id, one topic with its name, and one partition with its index.
-        at = 4 + 4 + 4 + 2 + struct.unpack_from(">h", answer, 12)[0] + 4 + 4 if len(answer) > 14 else 0
-        return at > 0 and struct.unpack_from(">h", answer, at)[0] == 0
+        return produce_error(answer) == 0
 
     def kill(self):
         """Kills the process with SIGKILL."""

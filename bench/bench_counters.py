@@ -1,4 +1,4 @@
-"""Counts what a node does, independently of the load on the machine: reads, system calls and bytes on disk."""
+"""Counts what a node does, independently of the load on the machine: reads, system calls, allocations, tasks and bytes on disk."""
 
 from __future__ import annotations
 
@@ -11,11 +11,13 @@ import subprocess
 import tempfile
 import time
 import urllib.request
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
 from bench_brokers import Chronos, Failed
+
+PERF, PERF_COUNTS = ["perf", "stat", "-x", ","], r"^(\d+),"
 
 
 @dataclass(frozen=True)
@@ -98,28 +100,60 @@ def evict(folder: Path) -> None:
             continue
 
 
-def system_calls(pid: int, work: Callable[[], None]) -> int | None:
-    """Returns the system calls of all threads of a process during `work`, or None if neither perf nor strace can count them.
+def count_with(command: list[str], counts: str, pids: Sequence[int], work: Callable[[], object]) -> int | None:
+    """Attaches a tool to processes during `work`. Returns the sum of the numbers that `counts` finds in its output; None if it cannot count."""
+    if shutil.which(command[0]) is None:
+        return None
+    attach = ["-p", ",".join(map(str, pids))]
+    with tempfile.NamedTemporaryFile("r") as output, subprocess.Popen([*command, "-o", output.name, *attach], stderr=subprocess.DEVNULL) as tool:
+        try:
+            # The tool needs time to attach. It ends if it lacks the permission.
+            time.sleep(1)
+            if tool.poll() is not None:
+                return None
+            work()
+        finally:
+            tool.send_signal(signal.SIGINT)
+        tool.wait()
+        found = re.findall(counts, Path(output.name).read_text(), re.MULTILINE)
+    return sum(map(int, found)) if found else None
+
+
+def system_calls(pids: Sequence[int], work: Callable[[], object]) -> int | None:
+    """Returns the system calls of all threads of processes during `work`, or None if neither perf nor strace can count them.
 
     perf comes first, because strace slows the threads, which changes how often they sleep.
     """
-    tools = (
-        (["perf", "stat", "-x", ",", "-e", "raw_syscalls:sys_enter"], r"^(\d+),.*raw_syscalls"),
-        (["strace", "-q", "-c", "-f", "-U", "calls,name"], r"^ *(\d+) total"),
-    )
-    for command, total in tools:
-        if shutil.which(command[0]) is None:
-            continue
-        with tempfile.NamedTemporaryFile("r") as output, subprocess.Popen([*command, "-o", output.name, "-p", str(pid)], stderr=subprocess.DEVNULL) as tool:
-            try:
-                # The tool needs time to attach. It ends if it lacks the permission.
-                time.sleep(1)
-                if tool.poll() is not None:
-                    continue
-                work()
-            finally:
-                tool.send_signal(signal.SIGINT)
-            tool.wait()
-            if found := re.search(total, Path(output.name).read_text(), re.MULTILINE):
-                return int(found[1])
-    return None
+    by_perf = count_with([*PERF, "-e", "raw_syscalls:sys_enter"], PERF_COUNTS, pids, work)
+    return by_perf or count_with(["strace", "-q", "-c", "-f", "-U", "calls,name"], r"^ *(\d+) total", pids, work)
+
+
+def addresses(pid: int, names: str) -> list[int]:
+    """Returns the addresses in a process of its program's symbols that match a pattern."""
+    program = os.readlink(f"/proc/{pid}/exe")
+    maps = Path(f"/proc/{pid}/maps").read_text().splitlines()
+    start = next(int(line.split("-")[0], 16) for line in maps if line.endswith(program))
+    symbols = subprocess.run(["nm", "--demangle", program], capture_output=True, text=True, check=False).stdout
+    return [start + int(found, 16) for found in re.findall(rf"^([0-9a-f]+) \w (?:{names})$", symbols, re.MULTILINE)]
+
+
+def hits(names: str, access: str, pids: Sequence[int], work: Callable[[], object]) -> int | None:
+    """Counts the accesses to symbols with the breakpoints of the processor, which has four. Repeats `work` for each process, because their
+    addresses differ. Returns None if a program lacks the symbols, or if perf cannot count."""
+    total = 0
+    for pid in pids:
+        events = [f"--event=mem:{address:#x}:{access}" for address in addresses(pid, names)]
+        if not events or (count := count_with([*PERF, *events], PERF_COUNTS, [pid], work)) is None:
+            return None
+        total += count
+    return total
+
+
+def allocations(pids: Sequence[int], work: Callable[[], object]) -> int | None:
+    """Returns how often nodes call their allocator during `work`."""
+    return hits("mi_malloc|mi_zalloc|mi_realloc|mi_malloc_aligned", "x", pids, work)
+
+
+def spawned_tasks(pids: Sequence[int], work: Callable[[], object]) -> int | None:
+    """Returns how many ids of tasks tokio draws in nodes during `work`."""
+    return hits(r"\S*tokio::runtime::task::id::Id\S*::next::NEXT_ID\S*", "w", pids, work)

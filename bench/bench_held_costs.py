@@ -63,7 +63,7 @@ def single_requests(program: str, folder: str) -> Figures:
                 send(kind, requests)
                 cpu[kind] += exact_cpu_seconds(node.pid) - before
         check_count("replacements", metric(node, ACCEPTED) - accepted, turns * requests)
-        calls = {kind: system_calls(node.pid, partial(send, kind, requests)) for kind in cpu}
+        calls = {kind: system_calls([node.pid], partial(send, kind, requests)) for kind in cpu}
         check_count("held records", metric(node, PENDING), held)
     figures: Figures = {f"one {kind} record per request: system calls": count and count / requests for kind, count in calls.items()}
     figures |= {f"one {kind} record per request: CPU, µs": seconds / turns / requests * 1e6 for kind, seconds in cpu.items()}

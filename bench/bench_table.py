@@ -93,14 +93,29 @@ ROWS = {
     "cost_single_cpu": ("CPU of all nodes per million batches of 1 record, 5,000/s offered", "s", 1, LOW, OfOneNode(4)),
     "cost_single_rate": ("their rate", "1/s", 1, HIGH, Own(4_950)),
     "cost_single_p50": ("p50 of their acks", "ms", 1e-3, LOW, None),
+    "cost_single_p99": ("their p99", "ms", 1e-3, LOW, None),
     "cost_plain_cpu": ("that CPU without idempotence", "s", 1, LOW, OfOneNode(4)),
     "cost_plain_rate": ("their rate", "1/s", 1, HIGH, Own(4_950)),
     "cost_plain_p50": ("p50 of their acks", "ms", 1e-3, LOW, None),
+    "cost_plain_p99": ("their p99", "ms", 1e-3, LOW, None),
+    "cost_double_cpu": ("that CPU with idempotence, 10,000/s offered", "s", 1, LOW, OfOneNode(4)),
+    "cost_double_rate": ("their rate", "1/s", 1, HIGH, Own(9_900)),
+    "cost_double_p50": ("p50 of their acks", "ms", 1e-3, LOW, None),
+    "cost_double_p99": ("their p99", "ms", 1e-3, LOW, None),
     "cost_small_cpu": ("CPU per million records of 100 B in 16 KB batches", "s", 1, LOW, OfOneNode(3.3)),
     "cost_large_cpu": ("CPU per GB of records of 1 KB, prepared memory", "s", 1, LOW, 1 / 4),
     "cost_large_fresh_cpu": ("CPU per GB of records of 1 KB, fresh memory", "s", 1, LOW, 1 / 4),
     "cost_idle": ("idle: share of a core", "%", 100, LOW, Own(1.5)),
 }
+for policy in ("os", "ack"):
+    has_goals = policy == "os"
+    ROWS[f"round_{policy}_cpu"] = (f"one request in flight, {policy}: CPU of all nodes", "µs", 1e6, LOW, None)
+    ROWS[f"round_{policy}_p50"] = ("p50 of its acks", "ms", 1e3, LOW, None)
+    ROWS[f"round_{policy}_calls"] = ("its system calls", "", 1, LOW, Own(20) if has_goals else None)
+    ROWS[f"round_{policy}_allocations"] = ("its allocations", "", 1, LOW, Own(40) if has_goals else None)
+    ROWS[f"round_{policy}_tasks"] = ("its spawned tasks", "", 1, LOW, None)
+    ROWS[f"link_{policy}_batches"] = (f"five requests in flight over a slow link, {policy}: batches per round trip", "", 1, HIGH, Own(4.5))
+    ROWS[f"link_{policy}_mib"] = ("16 requests of 1 MB in flight: MiB per round trip", "", 1, HIGH, Own(8))
 for prefix, nodes in (("queue1", "1 node"), ("queue3", "3 nodes")):
     for batch in (500, 10):
         ROWS[f"{prefix}_{batch}_rate"] = (f"{nodes}: accepted records, {batch} at once", "1/s", 1, HIGH, 2)

@@ -4,6 +4,7 @@ use crate::epochs::EpochHistory;
 use crate::fetch::{Ack, FetchOutcome, FetchRequest, FetchResponse};
 use crate::log::Offsets;
 use crate::mutant::Mutant;
+use crate::push::Position;
 use crate::{BrokerEpoch, LeaderEpoch, NodeId, Offset};
 
 /// A replica that follows one leader epoch.
@@ -12,8 +13,8 @@ pub struct Follower {
     node: NodeId,
     broker_epoch: BrokerEpoch,
     number: u64,
-    /// The offset of the fetch under way.
-    under_way: Option<Offset>,
+    /// Whether the last fetch still gets a response.
+    is_fetching: bool,
     confirmed: u64,
     /// The last end that was acked to the leader.
     acked_end: Offset,
@@ -24,7 +25,7 @@ pub struct Follower {
 /// The change of the log after a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// The response is late, or repeated.
+    /// The response is late or repeated, or one before it is lost.
     Ignore,
     /// Append the units of the response.
     Append,
@@ -52,7 +53,7 @@ impl Follower {
             node,
             broker_epoch,
             number: 0,
-            under_way: None,
+            is_fetching: false,
             confirmed: 0,
             acked_end: 0,
             agrees: false,
@@ -62,7 +63,7 @@ impl Follower {
     /// Returns the next fetch. A response to an earlier one is ignored from here on.
     pub fn fetch(&mut self, log: &Offsets, epochs: &EpochHistory) -> FetchRequest {
         self.number += 1;
-        self.under_way = Some(log.log_end);
+        self.is_fetching = true;
         self.acked_end = acked_end(log);
         FetchRequest {
             node: self.node,
@@ -74,6 +75,11 @@ impl Follower {
             acked_end: self.acked_end,
             confirmed: self.confirmed,
         }
+    }
+
+    /// Returns whether the last fetch still gets a response. If not, the follower must fetch again.
+    pub const fn is_fetching(&self) -> bool {
+        self.is_fetching
     }
 
     /// Returns what was synced since the last fetch or ack. Without it a commit would wait until the leader responds to the fetch.
@@ -91,29 +97,22 @@ impl Follower {
         })
     }
 
-    /// Notes that the log was replaced by an empty one. Nothing is acked until the leader has compared it.
+    /// Notes that the log was replaced by an empty one. Nothing is acked or appended until the leader has compared it.
     pub fn start_anew(&mut self) {
         self.agrees = false;
+        self.is_fetching = false;
     }
 
     /// Decides what a response leads to. `unclean_epoch` is the epoch of the last unclean election.
     pub fn respond(
         &mut self,
         response: &FetchResponse,
+        position: Position,
         log: &Offsets,
         epochs: &EpochHistory,
         unclean_epoch: Option<LeaderEpoch>,
     ) -> Decision {
-        let request = (
-            response.broker_epoch,
-            response.leader_epoch,
-            response.number,
-        );
-        let is_current = request == (self.broker_epoch, log.epoch, self.number);
-        let under_way = self
-            .under_way
-            .take_if(|offset| is_current && *offset == log.log_end);
-        if under_way.is_none() {
+        if !self.accept(response, position, log) {
             let step = Step::Ignore;
             return Decision {
                 step,
@@ -142,6 +141,23 @@ impl Follower {
             step,
             commit_limit: is_believed.then_some(response.high_watermark),
         }
+    }
+
+    /// Returns whether a response is the next one to the last fetch. Ends that fetch with its last response, or after a gap.
+    fn accept(&mut self, response: &FetchResponse, position: Position, log: &Offsets) -> bool {
+        let request = (
+            response.broker_epoch,
+            response.leader_epoch,
+            response.number,
+        );
+        let is_current = self.is_fetching && request == (self.broker_epoch, log.epoch, self.number);
+        let is_repeated = position.offset < log.log_end && !Mutant::RepeatedPush.is_on();
+        if !is_current || is_repeated {
+            return false;
+        }
+        let follows_gap = position.offset > log.log_end && !Mutant::PushAfterGap.is_on();
+        self.is_fetching = !follows_gap && !position.is_last;
+        !follows_gap
     }
 }
 
@@ -191,6 +207,11 @@ mod tests {
         log_end: 110,
     };
 
+    const ONLY: Position = Position {
+        offset: LOG.log_end,
+        is_last: true,
+    };
+
     fn epochs() -> EpochHistory {
         let mut epochs = EpochHistory::default();
         epochs.begin(3, 0);
@@ -212,7 +233,7 @@ mod tests {
     fn respond(response: &FetchResponse, unclean_epoch: Option<LeaderEpoch>) -> Decision {
         let mut follower = Follower::new(2, 102);
         follower.fetch(&LOG, &epochs());
-        follower.respond(response, &LOG, &epochs(), unclean_epoch)
+        follower.respond(response, ONLY, &LOG, &epochs(), unclean_epoch)
     }
 
     #[test]
@@ -226,8 +247,38 @@ mod tests {
         let mut follower = Follower::new(2, 102);
         follower.fetch(&LOG, &epochs());
         follower.fetch(&LOG, &epochs());
-        let late = follower.respond(&response(FetchOutcome::Append), &LOG, &epochs(), None);
+        let late = follower.respond(&response(FetchOutcome::Append), ONLY, &LOG, &epochs(), None);
         assert_eq!(late.step, Step::Ignore);
+    }
+
+    /// Returns the step after a push that begins at `offset`.
+    fn push(follower: &mut Follower, offset: Offset) -> Step {
+        let position = Position {
+            offset,
+            is_last: false,
+        };
+        let response = response(FetchOutcome::Append);
+        (follower.respond(&response, position, &LOG, &epochs(), None)).step
+    }
+
+    #[test]
+    fn only_a_push_at_the_log_end_is_appended() {
+        let mut follower = Follower::new(2, 102);
+        follower.fetch(&LOG, &epochs());
+        assert_eq!(push(&mut follower, 110), Step::Append);
+        assert_eq!(push(&mut follower, 109), Step::Ignore);
+        assert!(follower.is_fetching(), "a repeated push changes nothing");
+        assert_eq!(push(&mut follower, 111), Step::Ignore);
+        assert!(!follower.is_fetching(), "a push is lost");
+        assert_eq!(push(&mut follower, 110), Step::Ignore);
+    }
+
+    #[test]
+    fn a_new_log_takes_no_push_that_was_meant_for_the_old_one() {
+        let mut follower = Follower::new(2, 102);
+        follower.fetch(&LOG, &epochs());
+        follower.start_anew();
+        assert_eq!(push(&mut follower, 110), Step::Ignore);
     }
 
     #[test]
@@ -243,7 +294,7 @@ mod tests {
             None,
             "the leader may have other records there"
         );
-        follower.respond(&response(FetchOutcome::Append), &LOG, &epochs(), None);
+        follower.respond(&response(FetchOutcome::Append), ONLY, &LOG, &epochs(), None);
         assert_eq!(follower.ack(&LOG), None);
         assert_eq!(follower.ack(&synced).map(|ack| ack.acked_end), Some(110));
         assert_eq!(follower.ack(&synced), None);

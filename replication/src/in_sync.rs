@@ -19,8 +19,10 @@ struct Progress {
     acked_end: Offset,
     /// The last time at which the replica had everything that the leader had.
     caught_up_at: Option<Millis>,
-    /// The time of a fetch, and the leader's log end then. A later fetch replaces it when the replica has synced that far.
-    last_fetch: Option<(Millis, Offset)>,
+    /// The time of a fetch or an ack, and the leader's log end then. A later one replaces it when the replica has synced that far.
+    last_report: Option<(Millis, Offset)>,
+    /// The number of the last fetch that has arrived.
+    fetch_number: u64,
     log_start: ReportedStart,
     confirmed: u64,
     /// A number that the replica has not confirmed yet, and since when the leader waits for it.
@@ -39,12 +41,16 @@ pub struct ReportedStart {
 impl Progress {
     fn ack(&mut self, acked_end: Offset, log_end: Offset, now: Millis) {
         self.acked_end = self.acked_end.max(acked_end);
-        let caught_up_at = match self.last_fetch {
+        let caught_up_at = match self.last_report {
             _ if acked_end >= log_end => Some(now),
             Some((at, end)) if acked_end >= end => Some(at),
             _ => None,
         };
         self.caught_up_at = self.caught_up_at.max(caught_up_at);
+        // Under steady load, the leader has appended more by the time that a report arrives. The replica would never reach the latest log end.
+        if (self.last_report).is_none_or(|(_, end)| self.acked_end >= end) {
+            self.last_report = Some((now, log_end));
+        }
     }
 }
 
@@ -135,11 +141,17 @@ impl InSyncReplicas {
             .unconfirmed
             .take_if(|(number, _)| *number <= confirmed);
         progress.ack(fetch.acked_end.min(fetch.offset), log_end, now);
-        // A follower fetches again before it syncs. Under steady load it would never reach the log end of its latest fetch.
-        let acked_end = progress.acked_end;
-        if progress.last_fetch.is_none_or(|(_, end)| acked_end >= end) {
-            progress.last_fetch = Some((now, log_end));
-        }
+        progress.fetch_number = fetch.number;
+    }
+
+    /// Returns the end that a replica has acked, if the leader may push in response to this fetch: the replica is in sync, and has not fetched since.
+    pub fn takes_pushes(&self, fetch: &FetchRequest) -> Option<Offset> {
+        let is_in_sync = self.partition.isr.contains(&fetch.node)
+            && !self.partition.unproven.contains(&fetch.node);
+        let progress = self.progress.get(&fetch.node)?;
+        let is_latest =
+            (progress.broker_epoch, progress.fetch_number) == (fetch.broker_epoch, fetch.number);
+        (is_in_sync && is_latest).then_some(progress.acked_end)
     }
 
     /// Notes the log start of a replica, after [`Self::fetched`]. Returns whether it has changed.
@@ -205,7 +217,7 @@ impl InSyncReplicas {
     /// Returns up to which offset a replica has synced the leader's log. `None` if it has not fetched in this epoch.
     pub fn synced_by(&self, node: NodeId) -> Option<Offset> {
         let progress = self.progress.get(&node)?;
-        progress.last_fetch?;
+        progress.last_report?;
         Some(progress.acked_end)
     }
 

@@ -8,6 +8,7 @@
 //! | [`lacking_ids`] | which replicas must copy message ids |
 //! | [`in_sync`] | the leader's part: which replicas are in sync, and so how far its log may commit |
 //! | [`fetch`], [`follower`], [`epochs`] | a fetch between replicas, and where two logs diverge |
+//! | [`push`] | how long the leader answers one fetch again and again |
 //! | [`takeover`], [`clocks`] | when a held record may be delivered |
 //! | [`waits`] | when a request is answered |
 //!
@@ -26,6 +27,7 @@ pub mod lacking_ids;
 pub mod log;
 pub mod mutant;
 pub mod partition;
+pub mod push;
 pub mod registration;
 pub mod repair;
 #[cfg(feature = "simulator")]

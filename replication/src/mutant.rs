@@ -23,11 +23,15 @@ pub enum Mutant {
     SyncOutlivesTruncation,
     /// A restarted member of the ISR is believed to have all its records.
     LeadWithoutComparison,
+    /// A follower takes a push although the one before it is lost.
+    PushAfterGap,
+    /// A follower takes a push that it has appended already.
+    RepeatedPush,
 }
 
 impl Mutant {
     /// All mutants.
-    pub const ALL: [Self; 10] = [
+    pub const ALL: [Self; 12] = [
         Self::CommitWithoutProposedIsr,
         Self::JoinBeforeEpochStart,
         Self::HighWatermarkOfDivergingResponse,
@@ -38,6 +42,8 @@ impl Mutant {
         Self::WaitOutlivesEpoch,
         Self::SyncOutlivesTruncation,
         Self::LeadWithoutComparison,
+        Self::PushAfterGap,
+        Self::RepeatedPush,
     ];
 
     /// Returns whether the simulator has switched this bug on for the current thread.

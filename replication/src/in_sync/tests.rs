@@ -286,3 +286,38 @@ fn a_follower_with_a_slow_disk_is_in_sync_only_while_it_is_needed() {
     replicas.partition.unproven = vec![2];
     assert!(!replicas.wants_change(&nodes, LOG, 0));
 }
+
+#[test]
+fn a_replica_that_only_acks_stays_in_sync_under_steady_load() {
+    let mut replicas = leader(&[1, 2], 1);
+    replicas.fetched(&fetch_of(2, 0), 10, 0);
+    for second in 1..100 {
+        let (log_end, now) = (10 * (second + 1), 1_000 * second);
+        let ack = Ack {
+            node: 2,
+            broker_epoch: 102,
+            leader_epoch: replicas.partition.leader_epoch,
+            acked_end: log_end - 5,
+        };
+        replicas.acked(&ack, log_end, now);
+        let log = LeaderLog { log_end, ..LOG };
+        assert!(!replicas.is_behind(2, &nodes(3, &[]), log, now), "{second}");
+    }
+}
+
+#[test]
+fn only_the_latest_fetch_of_a_member_takes_pushes() {
+    let mut replicas = leader(&[1, 2], 1);
+    let (first, of_other) = (fetch_of(2, 110), fetch_of(3, 110));
+    replicas.fetched(&first, 120, 1);
+    replicas.fetched(&of_other, 120, 1);
+    assert_eq!(replicas.takes_pushes(&first), Some(110));
+    assert_eq!(replicas.takes_pushes(&of_other), None);
+    let second = FetchRequest {
+        number: 2,
+        ..first.clone()
+    };
+    replicas.fetched(&second, 120, 2);
+    assert_eq!(replicas.takes_pushes(&first), None);
+    assert_eq!(replicas.takes_pushes(&second), Some(110));
+}

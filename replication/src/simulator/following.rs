@@ -9,6 +9,7 @@ use super::waits::Committed;
 use crate::fetch::FetchResponse;
 use crate::follower::{Follower, Step};
 use crate::log::Offsets;
+use crate::push::Position;
 use crate::{BrokerEpoch, Millis, NodeId};
 
 /// After this time without a response, the follower fetches again.
@@ -18,7 +19,7 @@ const FETCH_TIMEOUT_MS: Millis = 1_000;
 #[derive(Debug)]
 pub(super) struct Following {
     follower: Follower,
-    /// The number of the fetch under way, and when it was sent.
+    /// The number of the fetch under way, and when it was sent or last answered.
     under_way: Option<(u64, Millis)>,
 }
 
@@ -72,7 +73,7 @@ impl<L: SimulatedLog> Node<L> {
         };
         let offsets = log.offsets();
         let waits = |(_, sent_at)| env.now - sent_at < FETCH_TIMEOUT_MS;
-        if !following.under_way.is_some_and(waits) {
+        if !following.follower.is_fetching() || !following.under_way.is_some_and(waits) {
             let request = following.follower.fetch(&offsets, log.epochs());
             following.under_way = Some((request.number, env.now));
             env.send(self.id, leader, Message::Fetch(request));
@@ -86,6 +87,7 @@ impl<L: SimulatedLog> Node<L> {
         &mut self,
         env: &mut Env<L::Slice>,
         response: &FetchResponse,
+        position: Position,
         units: Option<&L::Slice>,
     ) {
         let (Some(process), Some(log)) = (&mut self.process, &mut self.disk.log) else {
@@ -99,11 +101,12 @@ impl<L: SimulatedLog> Node<L> {
         };
         let before = log.offsets();
         let unclean_epoch = image.partition.unclean_epoch;
-        let decision = following
-            .follower
-            .respond(response, &before, log.epochs(), unclean_epoch);
+        let decision =
+            following
+                .follower
+                .respond(response, position, &before, log.epochs(), unclean_epoch);
         if decision.step != Step::Ignore {
-            following.end_fetch(response.number);
+            following.under_way = Some((response.number, env.now));
         }
         if decision.step == Step::Append {
             env.checker.compared(self.id, before.epoch);

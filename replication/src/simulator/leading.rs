@@ -11,6 +11,7 @@ use super::waits::Committed;
 use crate::fetch::{self, Ack, FetchOutcome, FetchRequest, FetchResponse};
 use crate::in_sync::{InSyncReplicas, LeaderLog};
 use crate::log::Offsets;
+use crate::push::{FetchCursor, Position, SentUnits};
 use crate::takeover::{FIRE_AHEAD_MS_MAX, Takeover};
 use crate::{LeaderEpoch, Millis, NodeId, Offset};
 
@@ -19,6 +20,15 @@ const FETCH_WAIT_MS: Millis = 300;
 /// How long a proposal waits for newer metadata before it is sent again.
 const PROPOSAL_RETRY_MS: Millis = 200;
 
+/// A fetch that has not had its last response.
+#[derive(Debug)]
+struct OpenFetch {
+    request: FetchRequest,
+    cursor: FetchCursor,
+    /// The time of its arrival, or of its last push.
+    since: Millis,
+}
+
 /// What a leader knows.
 #[derive(Debug)]
 pub(super) struct Leading {
@@ -26,8 +36,8 @@ pub(super) struct Leading {
     takeover: Takeover,
     /// The log end when the node began to lead.
     began_at: Offset,
-    /// Fetches that wait for something new, each with its time.
-    waiting: BTreeMap<NodeId, (FetchRequest, Millis)>,
+    /// The fetch of each follower that waits for something new.
+    waiting: BTreeMap<NodeId, OpenFetch>,
     /// The high watermark that each follower was told.
     sent_watermark: BTreeMap<NodeId, Offset>,
     /// Frames that were appended ahead of their due time.
@@ -73,16 +83,11 @@ impl Leading {
         withheld.map_or(limit, |first| first.min(limit))
     }
 
-    fn has_news(&self, request: &FetchRequest, since: Millis, log: &Offsets, now: Millis) -> bool {
-        let sent_watermark = self
-            .sent_watermark
-            .get(&request.node)
-            .copied()
-            .unwrap_or(-1);
-        request.offset < log.log_end
-            || sent_watermark < log.high_watermark
-            || request.confirmed < self.confirm
-            || now - since >= FETCH_WAIT_MS
+    fn has_news(&self, fetch: &OpenFetch, log: &Offsets, now: Millis) -> bool {
+        fetch.cursor.offset() < log.log_end
+            || fetch.cursor.high_watermark() < log.high_watermark
+            || fetch.request.confirmed < self.confirm
+            || now - fetch.since >= FETCH_WAIT_MS
     }
 }
 
@@ -103,11 +108,18 @@ impl<L: SimulatedLog> Node<L> {
         match validated {
             Ok((leading, FetchOutcome::Append)) => {
                 leading.replicas.fetched(&request, offsets.log_end, env.now);
-                leading.waiting.insert(node, (request, env.now));
+                let known = leading.sent_watermark.get(&node).copied().unwrap_or(-1);
+                let fetch = OpenFetch {
+                    cursor: FetchCursor::new(&request, known, self.settings.push_window),
+                    request,
+                    since: env.now,
+                };
+                leading.waiting.insert(node, fetch);
             }
             Ok((leading, outcome)) => {
                 let response = respond(&request, &offsets, leading.confirm, outcome);
-                env.send(self.id, node, Message::Response(response, None));
+                let position = Position::only(&request);
+                env.send(self.id, node, Message::Response(response, position, None));
             }
             Err(_) => env.send(self.id, node, Message::FetchRefused(request.number)),
         }
@@ -335,21 +347,28 @@ impl<L: SimulatedLog> Node<L> {
             return;
         };
         let offsets = log.offsets();
-        let mut waiting = std::mem::take(&mut leading.waiting);
-        let ready = waiting.extract_if(.., |_, (r, since)| {
-            leading.has_news(r, *since, &offsets, env.now)
-        });
-        let ready: Vec<_> = ready.collect();
-        leading.waiting = waiting;
-        for (node, (request, _)) in ready {
-            let units = log.read(
-                request.offset,
-                ReadUpTo::Replica,
-                self.settings.fetch_frames_max,
-            );
-            let response = respond(&request, &offsets, leading.confirm, FetchOutcome::Append);
-            leading.sent_watermark.insert(node, offsets.high_watermark);
-            env.send(self.id, node, Message::Response(response, units.ok()));
+        'fetches: for (node, mut fetch) in std::mem::take(&mut leading.waiting) {
+            while leading.has_news(&fetch, &offsets, env.now) {
+                let (request, from) = (&fetch.request, fetch.cursor.offset());
+                let units = log.read(from, ReadUpTo::Replica, self.settings.fetch_frames_max);
+                let units = units.ok();
+                let decoded = units.as_ref().map(L::decode).unwrap_or_default();
+                let sent = SentUnits {
+                    end: decoded.last().map_or(from, |unit| unit.end()),
+                    size: decoded.len(),
+                };
+                let response = respond(request, &offsets, leading.confirm, FetchOutcome::Append);
+                let acked_end = leading.replicas.takes_pushes(request);
+                let position = fetch.cursor.advance(&response, sent, acked_end);
+                leading.sent_watermark.insert(node, offsets.high_watermark);
+                env.send(self.id, node, Message::Response(response, position, units));
+                if position.is_last {
+                    continue 'fetches;
+                }
+                env.stats.count("pushes");
+                fetch.since = env.now;
+            }
+            leading.waiting.insert(node, fetch);
         }
     }
 }

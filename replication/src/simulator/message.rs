@@ -6,6 +6,7 @@ use crate::election::CandidateLog;
 use crate::fetch::{Ack, FetchRequest, FetchResponse};
 use crate::isr_change::{IsrProposal, IsrRefusal};
 use crate::partition::{ConfiguredPartition, Nodes};
+use crate::push::Position;
 use crate::registration::Registration;
 use crate::repair::Report;
 use crate::{BrokerEpoch, LeaderEpoch, Millis, NodeId, Offset};
@@ -140,7 +141,7 @@ pub(super) enum Message<S> {
     /// A follower has synced more.
     Ack(Ack),
     /// The leader's response with units.
-    Response(FetchResponse, Option<S>),
+    Response(FetchResponse, Position, Option<S>),
     /// The leader refuses the fetch with this number.
     FetchRefused(u64),
     /// A client's request.

@@ -79,6 +79,8 @@ pub(super) struct Settings {
     pub(super) lag_ms_max: Millis,
     /// How much one fetch returns.
     pub(super) fetch_frames_max: usize,
+    /// See [`super::Plan::push_window`].
+    pub(super) push_window: usize,
 }
 
 /// A node.
@@ -170,8 +172,8 @@ impl<L: SimulatedLog> Node<L> {
             }
             Message::Fetch(request) => self.serve_fetch(env, request),
             Message::Ack(ack) => self.take_ack(env, &ack),
-            Message::Response(response, units) => {
-                self.take_response(env, &response, units.as_ref());
+            Message::Response(response, position, units) => {
+                self.take_response(env, &response, position, units.as_ref());
             }
             Message::FetchRefused(number) => {
                 if let Part::Follower(following) = &mut process.part {

@@ -83,6 +83,8 @@ pub struct Plan {
     pub wrong_clock: Option<(NodeId, Millis)>,
     /// How long a sync takes.
     pub sync_ms_max: Millis,
+    /// The number of pushed units that a replica may leave without an ack; 0 in a cluster below the level of pushes.
+    pub push_window: usize,
     /// The network.
     pub noise: Noise,
     /// What happens.
@@ -132,6 +134,7 @@ impl Plan {
             lag_ms_max: random.pick(&[1_500, 3_000, 10_000]).unwrap_or(3_000),
             wrong_clock,
             sync_ms_max: random.pick(&[8, 8, 8, 60, 300]).unwrap_or(8),
+            push_window: random.pick(&[0, 2, 64, 64]).unwrap_or(0),
             noise,
             steps: vec![],
             // First the cluster starts.

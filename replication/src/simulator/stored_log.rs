@@ -221,6 +221,8 @@ impl Log for StoredLog {
         let log = self.log().ok_or(AppendError::Fenced)?;
         let base = self.offsets.log_end;
         let unit = stored_unit::encode(&frames);
+        // As for a fetch that waits, the log keeps a copy of the unit.
+        let _waiting = log.watch_extent();
         let appended = log.append(unit, units::LeaderEpoch(epoch), NOW_MS);
         appended.map_err(|error| self.refused(&error))?;
         self.update();

@@ -162,6 +162,7 @@ impl<L: SimulatedLog> World<L> {
                 acks_after_sync: plan.acks_after_sync,
                 lag_ms_max: plan.lag_ms_max,
                 fetch_frames_max: 8,
+                push_window: plan.push_window,
             },
             drawn_starts: 0,
             log_failed: false,

@@ -28,7 +28,7 @@ use super::{
     error::AppendError,
     offsets::{Committed, Offsets},
     recovery::checkpoint_file::Captured,
-    replication::role::Role,
+    replication::{role::Role, uncommitted_units::UncommittedUnits},
     segment::{SEGMENT_HEADER_LEN, open::Segment, preallocation::Preallocation},
     state::{
         LogState,
@@ -142,6 +142,8 @@ pub(crate) struct Writer {
     /// The leader epoch and the role in it; `None` on a single node, which takes appends of any epoch.
     pub(super) epoch: Option<(LeaderEpoch, Role)>,
     pub(super) sequence_gaps: SequenceGaps,
+    /// Copies of the last units, while replicas wait for appends.
+    pub(super) uncommitted: UncommittedUnits,
 }
 
 /// The file of a removed segment.

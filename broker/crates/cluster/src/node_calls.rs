@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use metadata::NO_MAJORITY;
-use peers::{CallError, Caller, Handler, Kind, Payload, json};
+use peers::{CallError, Caller, Handler, Kind, Payload, Responder, json};
 use security::tls::Stream;
 use tokio::sync::mpsc;
 
@@ -69,8 +69,19 @@ impl Handler for ClusterMember {
         }
     }
 
+    fn try_handle(&self, caller: Caller, kind: Kind, payload: &[u8]) -> bool {
+        let is_ack = caller.is_member && kind == Kind::CompactAck;
+        is_ack && (self.replicas()).is_ok_and(|replicas| replicas.try_handle_ack(payload))
+    }
+
     /// The future is allocated and copied for each fetch, so the large ones of rare calls are boxed.
-    async fn handle(&self, caller: Caller, kind: Kind, payload: Bytes) -> Result<Payload, String> {
+    async fn handle(
+        &self,
+        caller: Caller,
+        kind: Kind,
+        payload: Bytes,
+        responder: &Responder,
+    ) -> Result<Payload, String> {
         match kind {
             Kind::Status if !self.knows_data.load(Ordering::Acquire) => {
                 Err(format!("node {} is starting", self.node_id))
@@ -108,18 +119,16 @@ impl Handler for ClusterMember {
                 self.on_heartbeat(&heartbeat);
                 json(&self.answer_heartbeat(heartbeat.node, heartbeat.broker_epoch))
             }
-            Kind::Fetch => {
+            Kind::Fetch | Kind::CompactFetch | Kind::PushedFetch => {
+                let encoding = Encoding::of_fetch(kind);
+                (self.replicas()?.handle_fetch(encoding, &payload, responder)).await
+            }
+            Kind::Ack => self.replicas()?.handle_ack(Encoding::Json, &payload).await,
+            Kind::CompactAck => {
                 self.replicas()?
-                    .handle_fetch(Encoding::Json, &payload)
+                    .handle_ack(Encoding::Compact, &payload)
                     .await
             }
-            Kind::CompactFetch => {
-                self.replicas()?
-                    .handle_fetch(Encoding::Compact, &payload)
-                    .await
-            }
-            Kind::Ack => self.replicas()?.handle_ack(Encoding::Json, &payload),
-            Kind::CompactAck => self.replicas()?.handle_ack(Encoding::Compact, &payload),
             Kind::MessageIds => Box::pin(self.replicas()?.handle_id_call(&payload)).await,
             Kind::Transaction
             | Kind::ReplayJob

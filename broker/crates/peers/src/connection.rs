@@ -10,27 +10,54 @@ use std::{
 };
 
 use bytes::Bytes;
+use common::{MemoryBudget, Reservation};
+use futures::{StreamExt, channel::mpsc as unbounded};
 use parking_lot::Mutex;
 use tokio::{
     io::{AsyncRead, AsyncWrite},
-    sync::{mpsc, oneshot},
+    sync::mpsc,
 };
 
-use super::message::{DONE, Outgoing, Payload, Reader, WITHOUT_RESPONSE, flush, write};
+use super::message::{DONE, Outgoing, PARTIAL, Payload, Reader, WITHOUT_RESPONSE, flush, write};
 
 /// Messages that wait to be written. A caller waits if there are more.
 const QUEUE_LEN: usize = 1024;
 
+/// The bytes of partial responses that may wait for their callers. A call whose response exceeds them fails, so that it delays no other call.
+const RECEIVED_BYTES_MAX: usize = 64 << 20;
+
+/// A received response counts with at least this size, because it keeps the buffer into which it was read.
+const RESPONSE_BYTES_MIN: usize = 4 << 10;
+
+const TOO_SLOW: &str = "responses arrive faster than this node takes them in";
+
 /// The response to a call: its payload, or the error message of the other node.
 pub(super) type Response = Result<Bytes, String>;
 
-/// Calls that wait for their responses. `None` if the connection has ended.
-type Waiting = Arc<Mutex<Option<HashMap<u64, oneshot::Sender<Response>>>>>;
+/// A message in a queue. Only a partial response counts against a budget: any other call has at most one message under way.
+#[derive(Debug)]
+pub(super) struct Queued<M> {
+    pub(super) message: M,
+    pub(super) _reserved: Reservation,
+}
+
+impl<M> From<M> for Queued<M> {
+    fn from(message: M) -> Self {
+        Self {
+            message,
+            _reserved: Reservation::default(),
+        }
+    }
+}
+
+/// Calls that wait for their responses. `None` if the connection has ended. Unlike tokio's channel, this one allocates only for the
+/// responses that it has: each idle replica has a call.
+type Waiting = Arc<Mutex<Option<HashMap<u64, unbounded::UnboundedSender<Queued<Response>>>>>>;
 
 /// An open connection.
 #[derive(Debug)]
 pub(super) struct Connection {
-    outgoing: mpsc::Sender<Outgoing>,
+    outgoing: mpsc::Sender<Queued<Outgoing>>,
     waiting: Waiting,
     next_call: AtomicU64,
     /// The number of bytes in all responses so far.
@@ -83,33 +110,48 @@ impl Connection {
             kind,
             payload,
         };
-        self.outgoing.send(message).await.ok()
+        self.outgoing.send(message.into()).await.ok()
     }
 
-    /// Sends a call and waits for its response. Returns `None` if the connection ends before.
-    pub(super) async fn call(&self, kind: u8, payload: Payload) -> Option<Response> {
+    /// Sends a call. Returns `None` if the connection has ended.
+    pub(super) async fn call(self: Arc<Self>, kind: u8, payload: Payload) -> Option<OpenCall> {
         let call = self.next_call.fetch_add(1, Ordering::Relaxed);
-        let (sender, response) = oneshot::channel();
+        let (sender, responses) = unbounded::unbounded();
         self.waiting.lock().as_mut()?.insert(call, sender);
-        // A caller that does not wait any longer drops this.
-        let _entry = Entry(&self.waiting, call);
+        let open = OpenCall {
+            connection: self,
+            call,
+            responses,
+        };
         let message = Outgoing {
             call,
             kind,
             payload,
         };
-        self.outgoing.send(message).await.ok()?;
-        response.await.ok()
+        open.connection.outgoing.send(message.into()).await.ok()?;
+        Some(open)
     }
 }
 
-/// Removes a call when its caller stops waiting.
-struct Entry<'a>(&'a Waiting, u64);
+/// A call that was sent. When this is dropped, its further responses are ignored.
+#[derive(Debug)]
+pub(super) struct OpenCall {
+    pub(super) connection: Arc<Connection>,
+    call: u64,
+    responses: unbounded::UnboundedReceiver<Queued<Response>>,
+}
 
-impl Drop for Entry<'_> {
+impl OpenCall {
+    /// Waits for the next response. Returns `None` after the last one, or if the connection has ended.
+    pub(super) async fn next(&mut self) -> Option<Response> {
+        Some(self.responses.next().await?.message)
+    }
+}
+
+impl Drop for OpenCall {
     fn drop(&mut self) {
-        if let Some(waiting) = self.0.lock().as_mut() {
-            waiting.remove(&self.1);
+        if let Some(waiting) = self.connection.waiting.lock().as_mut() {
+            waiting.remove(&self.call);
         }
     }
 }
@@ -119,34 +161,53 @@ async fn read_responses(
     waiting: &Waiting,
     received: &AtomicUsize,
 ) {
+    let budget = MemoryBudget::new(RECEIVED_BYTES_MAX);
     while let Ok(Some(message)) = reader.next().await {
         received.fetch_add(message.payload.len(), Ordering::Relaxed);
-        let caller = waiting
-            .lock()
-            .as_mut()
-            .and_then(|waiting| waiting.remove(&message.call));
-        if let Some(caller) = caller {
-            let response = if message.kind == DONE {
-                Ok(message.payload)
+        let (response, is_last) = match message.kind {
+            PARTIAL => match queue_partial(message.payload, &budget) {
+                Some(response) => (response, false),
+                None => (Err(TOO_SLOW.to_owned()).into(), true),
+            },
+            DONE => (Ok(message.payload).into(), true),
+            _ => {
+                let error = String::from_utf8_lossy(&message.payload).into_owned();
+                (Err(error).into(), true)
+            }
+        };
+        let caller = waiting.lock().as_mut().and_then(|waiting| {
+            if is_last {
+                waiting.remove(&message.call)
             } else {
-                Err(String::from_utf8_lossy(&message.payload).into_owned())
-            };
-            // The caller may have stopped waiting.
-            let _ = caller.send(response);
+                waiting.get(&message.call).cloned()
+            }
+        });
+        // The caller may have stopped waiting.
+        if let Some(caller) = caller {
+            let _ = caller.unbounded_send(response);
         }
     }
+}
+
+/// Returns `None` if the budget has no space for a partial response.
+fn queue_partial(payload: Bytes, budget: &MemoryBudget) -> Option<Queued<Response>> {
+    Some(Queued {
+        _reserved: budget.try_reserve_up_to_all(payload.len().max(RESPONSE_BYTES_MIN))?,
+        message: Ok(payload),
+    })
 }
 
 /// Writes messages until the queue is closed. Messages that wait together are written together.
 pub(super) async fn write_messages(
     mut writer: impl AsyncWrite + Unpin,
-    mut queue: mpsc::Receiver<Outgoing>,
+    mut queue: mpsc::Receiver<Queued<Outgoing>>,
 ) -> io::Result<()> {
     let mut buffer = Vec::new();
-    while let Some(message) = queue.recv().await {
-        write(&mut writer, &mut buffer, &message).await?;
-        while let Ok(message) = queue.try_recv() {
-            write(&mut writer, &mut buffer, &message).await?;
+    while let Some(first) = queue.recv().await {
+        let mut next = Some(first);
+        while let Some(queued) = next {
+            write(&mut writer, &mut buffer, &queued.message).await?;
+            next = queue.try_recv().ok();
         }
         flush(&mut writer, &mut buffer).await?;
     }

@@ -6,7 +6,7 @@
 //! | what | states its level in | is checked in |
 //! |---|---|---|
 //! | metadata commands, also those that create internal topics | `Command::level` | `Metadata::propose`, and again on the leader |
-//! | calls between nodes | `Kind::level` | `Peer::call`, `Peer::notify` |
+//! | calls between nodes | `Kind::level` | `Peer::start_call`, `Peer::notify` |
 //! | requests to the controller | `ControlRequest::level` | `ClusterMember::control` |
 //! | hidden frames | [`of_frame`] | `Image::has_schedule_level`, and the build |
 //!
@@ -74,6 +74,8 @@ impl Level {
     pub const JOB_REQUESTS: Self = Self(4);
     /// The metadata has the newest generation of the backup, and the times that do not count for retention after a restore.
     pub const BACKUP_STATE: Self = Self(4);
+    /// Leaders push new units to the replicas in sync.
+    pub const PUSHES: Self = Self(4);
     /// The level of this release.
     pub const LATEST: Self = Self::CANCELS;
 

@@ -4,7 +4,7 @@
 //! Peer::call ──▶ connection ──▶ listener ──▶ Handler::handle
 //!                 handshake      handshake
 //! ```
-//! A node calls another one, and gets one response for each call. Responses can arrive in any order. Raft, the control of the cluster and the
+//! A node calls another one, and gets one response for each call, or several for a fetch with pushes. The responses to different calls can arrive in any order. Raft, the control of the cluster and the
 //! replication of partitions and replay jobs each have a connection of their own, so that a long response of one does not delay the others. Calls of the gRPC API have
 //! one, too, which carries HTTP/2 after the handshake.
 //!
@@ -25,10 +25,10 @@ pub use handshake::{
     ClusterName, Identity, OUTDATED_MESSAGE, Restore, different_data, outdated_node,
 };
 pub use levels::Levels;
-pub use listener::{Caller, Handler, serve};
+pub use listener::{Caller, Handler, Responder, serve};
 pub use message::{Kind, Payload, json, split_head, with_head};
 pub use moved::MovedNodes;
-pub use peer::{CallError, Peer, Peers, Purpose};
+pub use peer::{CallError, Peer, Peers, Purpose, Responses};
 pub use transport::Transport;
 
 #[cfg(test)]

@@ -3,6 +3,7 @@
 use std::{future::Future, sync::Arc};
 
 use bytes::Bytes;
+use common::MemoryBudget;
 use kafka_compat::{error_log, server::next_connection};
 use security::tls::{self, Stream, WriteHalf};
 use tokio::{
@@ -14,9 +15,9 @@ use tokio_util::sync::CancellationToken;
 use tracing::debug;
 
 use super::{
-    connection::write_messages,
+    connection::{Queued, write_messages},
     handshake::{self, HandshakeError, Hello, Identity},
-    message::{DONE, FAILED, Incoming, Kind, Outgoing, Payload, Reader, WITHOUT_RESPONSE},
+    message::{DONE, FAILED, Incoming, Kind, Outgoing, PARTIAL, Payload, Reader, WITHOUT_RESPONSE},
     peer::Purpose,
 };
 
@@ -27,6 +28,8 @@ const HANDSHAKES_MAX: usize = 64;
 
 /// Responses that wait to be written.
 const QUEUE_LEN: usize = 1024;
+/// The bytes of partial responses that wait to be written. On a slow link, the responses to all other calls wait behind them.
+const PARTIAL_BYTES_MAX: usize = 1 << 20;
 
 /// The node that calls.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,15 +40,52 @@ pub struct Caller {
     pub is_member: bool,
 }
 
+/// Sends the responses to a call that come before its last one.
+#[derive(Debug)]
+pub struct Responder {
+    call: u64,
+    queue: mpsc::Sender<Queued<Outgoing>>,
+    budget: MemoryBudget,
+}
+
+impl Responder {
+    /// Sends a response that another one follows. Waits while the connection is behind; calls take turns then.
+    pub async fn send(&self, payload: Payload) -> Result<(), String> {
+        let ended = || "the connection has ended".to_owned();
+        // A message that was queued while the connection ended can keep its part of the budget.
+        let reserved = tokio::select! {
+            biased;
+            reserved = self.budget.reserve(payload.len()) => reserved,
+            () = self.queue.closed() => return Err(ended()),
+        };
+        let queued = Queued {
+            _reserved: reserved,
+            message: Outgoing {
+                call: self.call,
+                kind: PARTIAL,
+                payload,
+            },
+        };
+        self.queue.send(queued).await.map_err(|_closed| ended())
+    }
+}
+
 /// Handles the calls of other nodes.
 pub trait Handler: Send + Sync + 'static {
-    /// Handles a call. An error is a message for the other node's log.
+    /// Handles a call, and returns its last response. An error is a message for the other node's log.
     fn handle(
         &self,
         caller: Caller,
         kind: Kind,
         payload: Bytes,
+        responder: &Responder,
     ) -> impl Future<Output = Result<Payload, String>> + Send;
+
+    /// Handles a message without a response in the task that reads the connection, if that needs no wait. Returns false if the message needs
+    /// [`Self::handle`], and a task of its own.
+    fn try_handle(&self, _caller: Caller, _kind: Kind, _payload: &[u8]) -> bool {
+        false
+    }
 
     /// Takes a connection on which another node of the cluster calls the gRPC API. Without a server, the connection is closed.
     fn serve_grpc(&self, _connection: Stream) {}
@@ -130,6 +170,7 @@ async fn serve_connection<H: Handler>(
     handler: &Arc<H>,
 ) {
     let (responses, queue) = mpsc::channel(QUEUE_LEN);
+    let budget = MemoryBudget::new(PARTIAL_BYTES_MAX);
     let read = async {
         while let Ok(Some(message)) = reader.next().await {
             // The cluster may have raised its level since the handshake. The next handshake names the reason.
@@ -142,15 +183,23 @@ async fn serve_connection<H: Handler>(
                 node_id: hello.node_id,
                 is_member,
             };
-            let (handler, responses) = (Arc::clone(handler), responses.clone());
+            let has_response = message.call != WITHOUT_RESPONSE;
+            let is_handled = |kind| handler.try_handle(caller, kind, &message.payload);
+            if !has_response && Kind::of(message.kind).is_some_and(is_handled) {
+                continue;
+            }
+            let handler = Arc::clone(handler);
+            let responder = Responder {
+                call: message.call,
+                queue: responses.clone(),
+                budget: budget.clone(),
+            };
             tokio::spawn(async move {
-                let has_response = message.call != WITHOUT_RESPONSE;
-                let response = respond(&*handler, caller, message).await;
-                if !has_response {
-                    return;
+                let response = respond(&*handler, caller, message, &responder).await;
+                if has_response {
+                    // The connection may have ended.
+                    let _ = responder.queue.send(response.into()).await;
                 }
-                // The connection may have ended.
-                let _ = responses.send(response).await;
             });
         }
     };
@@ -160,9 +209,18 @@ async fn serve_connection<H: Handler>(
     }
 }
 
-async fn respond(handler: &impl Handler, caller: Caller, message: Incoming) -> Outgoing {
+async fn respond(
+    handler: &impl Handler,
+    caller: Caller,
+    message: Incoming,
+    responder: &Responder,
+) -> Outgoing {
     let result = match Kind::of(message.kind) {
-        Some(kind) => handler.handle(caller, kind, message.payload).await,
+        Some(kind) => {
+            handler
+                .handle(caller, kind, message.payload, responder)
+                .await
+        }
         None => Err(format!("calls of kind {} are not known", message.kind)),
     };
     let (kind, payload) = match result {

@@ -3,7 +3,7 @@
 //! ```text
 //! length u32 │ call u64 │ kind u8 │ payload
 //! ```
-//! The length counts what follows it. A response has the number of its call, and [`DONE`] or [`FAILED`] as its kind.
+//! The length counts what follows it. A response has the number of its call, and [`DONE`], [`FAILED`] or [`PARTIAL`] as its kind.
 
 use std::io;
 
@@ -19,6 +19,8 @@ pub(super) const WITHOUT_RESPONSE: u64 = 0;
 pub(super) const DONE: u8 = 0;
 /// The kind of a response whose payload is an error message.
 pub(super) const FAILED: u8 = 1;
+/// The kind of a response that further ones to the same call follow.
+pub(super) const PARTIAL: u8 = 2;
 
 /// The largest message. A snapshot of the metadata is the largest payload.
 const MESSAGE_BYTES_MAX: usize = 1 << 30;
@@ -66,6 +68,8 @@ pub enum Kind {
     CompactAck = 44,
     /// A page of the message ids of a partition that another node leads.
     MessageIds = 45,
+    /// [`Self::CompactFetch`] that the leader can answer several times.
+    PushedFetch = 46,
     /// A part of a transaction that another node decides or writes.
     Transaction = 50,
     /// A part of a replay job that another node runs.
@@ -119,13 +123,14 @@ impl Kind {
             Self::Schedules => Level::SCHEDULES,
             Self::GroupPartitions => Level::GROUP_CALLS,
             Self::MessageIds => Level::COPIED_IDS,
+            Self::PushedFetch => Level::PUSHES,
             Self::Drain => Level::DRAINED_LEADERS,
             Self::CompactFetch | Self::CompactAck => Level::COMPACT_FETCHES,
         }
     }
 
     pub(super) fn of(number: u8) -> Option<Self> {
-        const ALL: [Kind; 28] = [
+        const ALL: [Kind; 29] = [
             Kind::Status,
             Kind::Join,
             Kind::AppendEntries,
@@ -143,6 +148,7 @@ impl Kind {
             Kind::CompactFetch,
             Kind::CompactAck,
             Kind::MessageIds,
+            Kind::PushedFetch,
             Kind::Transaction,
             Kind::ReplayJob,
             Kind::ShareState,

@@ -3,7 +3,6 @@
 use std::{
     collections::HashMap,
     io::{self, Cursor},
-    pin::pin,
     sync::Arc,
     time::Duration,
 };
@@ -21,7 +20,7 @@ use tokio::{
 };
 
 use super::{
-    connection::Connection,
+    connection::{Connection, OpenCall},
     handshake::{self, ClusterName, HandshakeError, Identity},
     message::{Kind, Payload, Reader},
     moved::MovedNodes,
@@ -225,33 +224,33 @@ impl Peer {
         payload: impl Into<Payload>,
         timeout: Duration,
     ) -> Result<Bytes, CallError> {
+        self.start_call(kind, payload, timeout).await?.next().await
+    }
+
+    /// Sends a call that can have several responses. Each of them may take up to `timeout`, as in [`Self::call`].
+    pub async fn start_call(
+        self: &Arc<Self>,
+        kind: Kind,
+        payload: impl Into<Payload>,
+        timeout: Duration,
+    ) -> Result<Responses, CallError> {
         self.identity
             .levels
             .check_call(kind)
             .map_err(CallError::Failed)?;
         let payload = payload.into();
-        let mut deadline = Instant::now() + timeout + time_for(payload.len());
-        let connection = timeout_at(deadline, self.connection()).await;
-        let connection = connection.map_err(|_late| self.timed_out())??;
-        let mut received = connection.received_bytes();
-        let mut response = pin!(connection.call(kind as u8, payload));
-        loop {
-            if let Ok(response) = timeout_at(deadline, &mut response).await {
-                return response
-                    .ok_or_else(|| self.broke())?
-                    .map_err(CallError::Failed);
-            }
-            // The records of all partitions share a connection. If a response behind them were given up, it would only be sent again.
-            let before = std::mem::replace(&mut received, connection.received_bytes());
-            let has_records = matches!(
-                self.purpose,
-                Purpose::Replication | Purpose::CatchUp | Purpose::UrgentCatchUp
-            );
-            if !has_records || received == before {
-                return Err(self.timed_out());
-            }
-            deadline += timeout.max(time_for(received.wrapping_sub(before)));
-        }
+        let deadline = Instant::now() + timeout + time_for(payload.len());
+        let send = async {
+            let call = self.connection().await?.call(kind as u8, payload).await;
+            call.ok_or_else(|| self.broke())
+        };
+        let call = timeout_at(deadline, send).await;
+        Ok(Responses {
+            peer: Arc::clone(self),
+            call: call.map_err(|_late| self.timed_out())??,
+            timeout,
+            first_deadline: Some(deadline),
+        })
     }
 
     fn timed_out(&self) -> CallError {
@@ -387,6 +386,47 @@ impl Peer {
                 let address = self.address.clone();
                 Err(CallError::Refused { address, why })
             }
+        }
+    }
+}
+
+/// The responses to one call, in their order.
+#[derive(Debug)]
+pub struct Responses {
+    peer: Arc<Peer>,
+    call: OpenCall,
+    timeout: Duration,
+    /// The time for the first response counts from the start of the call.
+    first_deadline: Option<Instant>,
+}
+
+impl Responses {
+    /// Returns the bytes of all responses on the connection so far, also of those to other calls.
+    pub(super) fn received_bytes(&self) -> usize {
+        self.call.connection.received_bytes()
+    }
+
+    /// Waits for the next response. Its payload must say whether another one follows.
+    pub async fn next(&mut self) -> Result<Bytes, CallError> {
+        let first_deadline = self.first_deadline.take();
+        let mut deadline = first_deadline.unwrap_or_else(|| Instant::now() + self.timeout);
+        let mut received = self.received_bytes();
+        loop {
+            if let Ok(response) = timeout_at(deadline, self.call.next()).await {
+                return response
+                    .ok_or_else(|| self.peer.broke())?
+                    .map_err(CallError::Failed);
+            }
+            // The records of all partitions share a connection. If a response behind them were given up, it would only be sent again.
+            let before = std::mem::replace(&mut received, self.received_bytes());
+            let has_records = matches!(
+                self.peer.purpose,
+                Purpose::Replication | Purpose::CatchUp | Purpose::UrgentCatchUp
+            );
+            if !has_records || received == before {
+                return Err(self.peer.timed_out());
+            }
+            deadline += self.timeout.max(time_for(received.wrapping_sub(before)));
         }
     }
 }

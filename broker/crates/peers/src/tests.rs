@@ -14,7 +14,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::{
     CallError, Caller, ClusterName, Handler, Identity, Kind, Payload, Peer, Peers, Purpose,
-    Transport, serve,
+    Responder, Transport, serve,
 };
 use crate::level::Level;
 
@@ -26,8 +26,21 @@ const SLOW: Duration = Duration::from_millis(200);
 struct Echo;
 
 impl Handler for Echo {
-    async fn handle(&self, caller: Caller, kind: Kind, payload: Bytes) -> Result<Payload, String> {
+    async fn handle(
+        &self,
+        caller: Caller,
+        kind: Kind,
+        payload: Bytes,
+        responder: &Responder,
+    ) -> Result<Payload, String> {
         match kind {
+            Kind::CompactFetch => {
+                // The payload is the number of partial responses.
+                for number in 0..payload[0] {
+                    responder.send(vec![number; 1 << 20].into()).await?;
+                }
+                Ok(Payload::default())
+            }
             Kind::Status => Ok(caller.is_member.to_string().into_bytes().into()),
             Kind::Fetch => std::future::pending().await,
             Kind::Snapshot => {
@@ -101,6 +114,29 @@ async fn a_large_call_gets_more_time() {
     assert!(matches!(small, Err(CallError::TimedOut { .. })));
     let large = peer.call(Kind::Snapshot, vec![0; 10 << 20], SLOW / 100);
     large.await.unwrap();
+}
+
+#[tokio::test]
+async fn partial_responses_arrive_in_order_and_a_slow_caller_delays_no_other() {
+    let identity = Identity::new(1, "", Transport::default());
+    identity.levels.raise_cluster(Level::LATEST);
+    let (address, _stop) = start(&identity).await;
+    let peer = peer(&identity, address);
+    let start_call = |parts: u8| peer.start_call(Kind::CompactFetch, vec![parts], TIMEOUT);
+    let mut slow = start_call(70).await.unwrap();
+    // No caller has taken a response, so the budget of 64 MiB is used up.
+    while slow.received_bytes() < 70 << 20 {
+        peer.call(Kind::Status, vec![], TIMEOUT).await.unwrap();
+    }
+    for number in 0..64 {
+        assert_eq!(slow.next().await.unwrap()[0], number);
+    }
+    let error = slow.next().await.unwrap_err().to_string();
+    assert!(error.contains("faster than this node"), "{error}");
+
+    let mut next = start_call(1).await.unwrap();
+    assert_eq!(next.next().await.unwrap().len(), 1 << 20);
+    assert!(next.next().await.unwrap().is_empty());
 }
 
 #[test]

@@ -34,6 +34,7 @@ fn plan(replicas: &[NodeId], sync_ms_max: Millis, steps: &[(Millis, Action)]) ->
         lag_ms_max: 3_000,
         wrong_clock: None,
         sync_ms_max,
+        push_window: 64,
         noise: Noise::default(),
         steps: (0..).zip(steps).map(step).collect(),
         end: steps.iter().map(|(at, _)| *at).max().unwrap_or_default() + 1_000,

@@ -91,6 +91,9 @@ impl Log {
             self.note_epoch(&writer, &first.header);
         }
         writer.apply(&unit, noted.oldest, &config, now_ms);
+        if self.extent.receiver_count() > 0 {
+            writer.uncommitted.add(&unit, base, last.plus(1));
+        }
         if config.flush_policy != FlushPolicy::Os {
             let active = writer.active.first_offset;
             let body_len = unit.frames.last().map_or(0, |last| last.body.len());

@@ -294,6 +294,7 @@ impl Log {
 
     /// Sets the offsets. The caller holds the writer's mutex, so that offsets never go back. Returns whether to wake the tasks that watch them.
     fn update_offsets(&self, writer: &mut Writer, committed: &Committed) -> bool {
+        writer.uncommitted.drop_committed(committed.high_watermark);
         let transactions = &mut writer.state.producers.transactions;
         transactions.committed_to(committed.high_watermark);
         let unstable = if writer.waits_for_hidden {

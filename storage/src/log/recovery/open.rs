@@ -21,7 +21,7 @@ use crate::{
         log::{Log, LogOptions, Status, Writer},
         offsets::{Committed, Offsets},
         recovery,
-        replication::leadership::REPLICA_TIMEOUT_MIN,
+        replication::{leadership::REPLICA_TIMEOUT_MIN, uncommitted_units::UncommittedUnits},
         segment::{
             SEGMENT_HEADER_LEN,
             open::Segment,
@@ -91,6 +91,7 @@ impl Opened {
             active,
             disk_full: false,
             sequence_gaps: SequenceGaps::default(),
+            uncommitted: UncommittedUnits::default(),
             unindexed,
             append_times: AppendTimes::open(
                 LogFiles {

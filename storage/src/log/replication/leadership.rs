@@ -33,6 +33,8 @@ impl Log {
             _ => {}
         }
         writer.epoch = Some((epoch, role));
+        // A follower can truncate these units.
+        writer.uncommitted.clear();
         writer.sequence_gaps = SequenceGaps::new(writer.state.log_end);
         let high_watermark = self.committed().high_watermark;
         writer.progress.limit(high_watermark);
@@ -55,6 +57,11 @@ impl Log {
         writer.progress.limit(end);
         self.advance_high_watermark(&mut writer);
         true
+    }
+
+    /// Returns whether a call of [`Self::limit_commit`] would have to wait now. The holder of the lock may be waiting for the disk.
+    pub fn is_locked(&self) -> bool {
+        self.writer.is_locked()
     }
 
     /// Notes that all replicas have the log up to `end` on their disks, also those that are not in sync. Compaction removes no tombstone, marker or FIRE

@@ -10,4 +10,5 @@ pub(super) mod role;
 mod start_anew;
 pub(super) mod truncate;
 mod truncated;
+pub(super) mod uncommitted_units;
 pub(super) mod unit_ends;

@@ -52,6 +52,9 @@ impl Log {
         max_bytes: usize,
         min_one: bool,
     ) -> Result<ReadResult, ReadError> {
+        if let Some(read) = self.read_copies(from).filter(|r| r.bytes <= max_bytes) {
+            return Ok(read);
+        }
         let log_end = self.offsets().log_end;
         let segments = self.segments_from(from);
         let first_kept = self.first_kept();
@@ -62,6 +65,24 @@ impl Log {
             });
         }
         read_units(&segments, from, max_bytes, min_one)
+    }
+
+    /// Returns all units from `from` on, if they are in memory. Like a read of the file, this stays in one segment.
+    fn read_copies(&self, from: Offset) -> Option<ReadResult> {
+        let writer = self.writer();
+        if from < writer.active.first_offset {
+            return None;
+        }
+        let end = writer.state.log_end;
+        let units = writer.uncommitted.read(from, end)?;
+        let chunks: Vec<_> = units.cloned().map(Chunk::Bytes).collect();
+        Some(ReadResult {
+            first_offset: Some(from),
+            bytes: chunks.iter().map(Chunk::len).sum(),
+            chunks,
+            end,
+            ..ReadResult::default()
+        })
     }
 }
 

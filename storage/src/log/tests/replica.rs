@@ -176,3 +176,50 @@ fn a_truncated_batch_can_return_in_an_earlier_epoch() {
         );
     }
 }
+
+/// Returns the units that a replica gets from an offset, their end, and whether the file was read for them.
+fn read_for_replica(disk: &CrashDisk, log: &Log, from: i64) -> (Bytes, Offset, bool) {
+    let reads = disk.counters().reads;
+    let read = log.read_for_replica(Offset(from), 1 << 20, true).unwrap();
+    let units = read.to_bytes().unwrap();
+    (units, read.end, disk.counters().reads > reads)
+}
+
+#[test]
+fn waiting_replicas_get_the_same_units_from_memory_until_they_are_committed() {
+    let disk = empty_disk();
+    let log = leading(&disk, 0, 0);
+    let _waiting = log.watch_extent();
+    append_more(&log, 20);
+    let last_segment = log.segments.read().last().unwrap().first_offset.0;
+    assert!((1..20).contains(&last_segment));
+    let read = |from| read_for_replica(&disk, &log, from);
+    let uncommitted: Vec<_> = (0..20).map(read).collect();
+    log.limit_commit(EPOCH, Offset(20));
+    for (from, (units, end, has_read_file)) in (0..).zip(uncommitted) {
+        assert_eq!(has_read_file, from < last_segment, "{from}");
+        assert_eq!(read(from), (units, end, true), "{from}");
+    }
+}
+
+#[test]
+fn a_unit_without_a_copy_is_not_skipped() {
+    for (value_bytes, has_waiter) in [(40_000, true), (10, false)] {
+        let disk = empty_disk();
+        let options = options(&disk, LogConfig::default());
+        let log = Log::open_replica(options, Offset(0)).unwrap().0;
+        log.begin_epoch(EPOCH, Role::Leader).unwrap();
+        let waiting = log.watch_extent();
+        append_more(&log, 1);
+        let _kept = has_waiter.then_some(waiting);
+        append(&log, idempotent(3, 1, &[&"r".repeat(value_bytes)]));
+        let sources = |from| {
+            let (_, end, has_read_file) = read_for_replica(&disk, &log, from);
+            (end.0, has_read_file)
+        };
+        assert_eq!(sources(0), (2, true));
+        let _waiting = log.watch_extent();
+        append_more(&log, 1);
+        assert_eq!([0, 1, 2].map(sources), [(3, true), (3, true), (3, false)]);
+    }
+}

@@ -1,9 +1,13 @@
-//! Writes and reads the messages between a replica and its leader. Each batch costs two or three of them for each replica.
+//! Writes and reads the messages between a replica and its leader. Each batch costs two of them for each replica.
 
 use bytes::Bytes;
 use metadata::Image;
 use peers::{Kind, Payload, json, level::Level, split_head, with_head};
+use replication::push::Position;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use storage::log::LogDescription;
+
+use super::messages::FetchResult;
 
 /// The encoding of a call, and of its response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -12,6 +16,17 @@ pub(crate) enum Encoding {
     Json,
     /// Postcard. It has no names, so any change of a message needs a new kind of call, and a level.
     Compact,
+    /// [`Self::Compact`] for a fetch that can have several responses. Each has its [`Position`].
+    Pushed,
+}
+
+/// A response to a fetch, as a replica has received it.
+#[derive(Debug)]
+pub(super) struct Received {
+    pub(super) head: FetchResult,
+    pub(super) log: LogDescription,
+    pub(super) position: Position,
+    pub(super) units: Bytes,
 }
 
 /// The two parts of a message. JSON has their fields in one object; postcard cannot do that.
@@ -25,11 +40,22 @@ struct Flat<A, B> {
 
 impl Encoding {
     /// Returns the best encoding that all nodes know.
-    pub(super) fn of(image: &Image) -> Self {
-        if image.level >= Level::COMPACT_FETCHES {
+    pub(super) fn of(image: &Image, takes_pushes: bool) -> Self {
+        if image.level >= Level::PUSHES && takes_pushes {
+            Self::Pushed
+        } else if image.level >= Level::COMPACT_FETCHES {
             Self::Compact
         } else {
             Self::Json
+        }
+    }
+
+    /// Returns the encoding of a fetch of this kind.
+    pub(crate) fn of_fetch(kind: Kind) -> Self {
+        match kind {
+            Kind::PushedFetch => Self::Pushed,
+            Kind::CompactFetch => Self::Compact,
+            _ => Self::Json,
         }
     }
 
@@ -37,13 +63,14 @@ impl Encoding {
         match self {
             Self::Json => Kind::Fetch,
             Self::Compact => Kind::CompactFetch,
+            Self::Pushed => Kind::PushedFetch,
         }
     }
 
     pub(super) fn ack_kind(self) -> Kind {
         match self {
             Self::Json => Kind::Ack,
-            Self::Compact => Kind::CompactAck,
+            Self::Compact | Self::Pushed => Kind::CompactAck,
         }
     }
 
@@ -53,7 +80,7 @@ impl Encoding {
     ) -> Result<Payload, String> {
         match self {
             Self::Json => json(&Flat { first, second }),
-            Self::Compact => Ok(compact(&(first, second))?.into()),
+            Self::Compact | Self::Pushed => Ok(compact(&(first, second))?.into()),
         }
     }
 
@@ -65,23 +92,56 @@ impl Encoding {
             Self::Json => serde_json::from_slice(payload)
                 .map(|Flat { first, second }| (first, second))
                 .map_err(|error| error.to_string()),
-            Self::Compact => postcard::from_bytes(payload).map_err(|error| error.to_string()),
+            Self::Compact | Self::Pushed => {
+                postcard::from_bytes(payload).map_err(|error| error.to_string())
+            }
         }
     }
 
-    pub(super) fn write_response(
+    /// Writes a response to a fetch.
+    pub(super) fn write_fetched(
+        self,
+        head: FetchResult,
+        log: LogDescription,
+        position: Position,
+        units: Bytes,
+    ) -> Result<Payload, String> {
+        if self == Self::Pushed {
+            self.write_response((position, (head, log)), units)
+        } else {
+            self.write_response((head, log), units)
+        }
+    }
+
+    /// Reads a response to a fetch. `only` is its position if the encoding has none.
+    pub(super) fn read_fetched(self, payload: Bytes, only: Position) -> Result<Received, String> {
+        let ((position, (head, log)), units) = if self == Self::Pushed {
+            self.read_response(payload)?
+        } else {
+            let (parts, units) = self.read_response(payload)?;
+            ((only, parts), units)
+        };
+        Ok(Received {
+            head,
+            log,
+            position,
+            units,
+        })
+    }
+
+    fn write_response(
         self,
         (first, second): (impl Serialize, impl Serialize),
         units: Bytes,
     ) -> Result<Payload, String> {
         match self {
             Self::Json => with_head(&Flat { first, second }, units),
-            Self::Compact => Ok(Payload(vec![compact(&(first, second))?, units])),
+            Self::Compact | Self::Pushed => Ok(Payload(vec![compact(&(first, second))?, units])),
         }
     }
 
     /// Returns the parts of a response, and its units.
-    pub(super) fn read_response<A: DeserializeOwned, B: DeserializeOwned>(
+    fn read_response<A: DeserializeOwned, B: DeserializeOwned>(
         self,
         payload: Bytes,
     ) -> Result<((A, B), Bytes), String> {
@@ -90,7 +150,7 @@ impl Encoding {
                 let (Flat { first, second }, units) = split_head(payload)?;
                 Ok(((first, second), units))
             }
-            Self::Compact => postcard::take_from_bytes(&payload)
+            Self::Compact | Self::Pushed => postcard::take_from_bytes(&payload)
                 .map(|(parts, units)| (parts, payload.slice_ref(units)))
                 .map_err(|error| error.to_string()),
         }
@@ -114,12 +174,12 @@ mod tests {
     };
     use serde_json::Value;
     use storage::{
-        log::{AppendMark, LogDescription},
+        log::AppendMark,
         units::{LeaderEpoch, Offset, TopicId},
     };
 
     use super::{
-        super::messages::{AckCall, FetchCall, FetchResult, KnownOffsets},
+        super::messages::{AckCall, FetchCall, KnownOffsets},
         *,
     };
 

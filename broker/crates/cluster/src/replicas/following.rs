@@ -1,6 +1,6 @@
 //! Copies the log of a partition from its leader.
 
-use std::{sync::Arc, time::Duration};
+use std::{pin::pin, sync::Arc, time::Duration};
 
 use anyhow::{Context, anyhow, bail, ensure};
 use bytes::Bytes;
@@ -10,6 +10,7 @@ use peers::{Peer, level::Level};
 use replication::{
     fetch::FetchResponse,
     follower::{self, Follower, Step},
+    push::Position,
     repair,
 };
 use storage::{
@@ -21,7 +22,7 @@ use tokio::time::Instant;
 use tracing::{debug, error, info, warn};
 
 use super::{
-    encoding::Encoding,
+    encoding::{Encoding, Received},
     lacking_ids,
     messages::{
         AckCall, DESCRIPTION_VERSION, FETCH_WAIT, FetchCall, FetchResult, KnownOffsets, epochs_of,
@@ -43,6 +44,9 @@ const REMOVE_EVERY: Duration = Duration::from_secs(5);
 
 /// Up to this size, units are appended on the worker thread, as the leader appends them: a change of threads would cost more than the write.
 const INLINE_APPEND_BYTES_MAX: usize = 256 << 10;
+
+/// A change of leader can stop this task only when it yields, which it does not while pushes are queued. So it yields after a slow append.
+const YIELD_AFTER: Duration = Duration::from_millis(1);
 
 /// The interval at which a throttled replica asks its leader whether the pause still holds.
 pub(super) const ASK_AGAIN_EVERY: Duration = Duration::from_secs(1);
@@ -85,7 +89,10 @@ impl ReplicaFetcher {
         let mut last_problem = String::new();
         let mut failing_since = None;
         loop {
-            match self.fetch().await {
+            // After a failure, such as a full disk, the leader must not send a whole window for each retry. A replica that is behind may
+            // need another connection for its next fetch.
+            let takes_pushes = failing_since.is_none() && !self.is_behind;
+            match self.fetch(takes_pushes).await {
                 Ok(()) => {
                     last_problem.clear();
                     failing_since = None;
@@ -130,8 +137,8 @@ impl ReplicaFetcher {
         }
     }
 
-    /// Fetches once, and does what the response asks for.
-    async fn fetch(&mut self) -> anyhow::Result<()> {
+    /// Fetches once, and does what each response asks for.
+    async fn fetch(&mut self, takes_pushes: bool) -> anyhow::Result<()> {
         if !self.has_checked_ids {
             self.forget_lost_ids()?;
             self.has_checked_ids = true;
@@ -142,6 +149,7 @@ impl ReplicaFetcher {
         let request = self
             .follower
             .fetch(&offsets_of(self.log()), &epochs_of(self.log()));
+        let only = Position::only(&request);
         let rates = if self.can_be_throttled {
             self.throttle
                 .rates(&self.metadata.image(), self.replica.key)
@@ -164,24 +172,41 @@ impl ReplicaFetcher {
             log_start: Some(self.log().offsets().log_start.0),
             version: DESCRIPTION_VERSION,
         };
-        let encoding = Encoding::of(&self.metadata.image());
+        let encoding = Encoding::of(&self.metadata.image(), takes_pushes);
         let payload = encoding.write_call((call, known));
         let payload = payload.map_err(anyhow::Error::msg)?;
-        let response = {
-            let peer = Arc::clone(self.next_peer());
-            let response = peer.call(encoding.fetch_kind(), payload, FETCH_TIMEOUT);
-            tokio::pin!(response);
-            loop {
+        let call = (self.next_peer()).start_call(encoding.fetch_kind(), payload, FETCH_TIMEOUT);
+        let mut responses = call.await?;
+        while self.follower.is_fetching() {
+            let mut response = pin!(responses.next());
+            let response = loop {
                 // Units that were synced after the request was made are acked at once.
+                offsets.mark_unchanged();
                 self.ack(encoding).await;
                 tokio::select! {
-                    response = &mut response => break response,
+                    response = &mut response => break response?,
                     changed = offsets.changed() => changed.context("the log is closed")?,
                 }
+            };
+            let received = encoding.read_fetched(response, only);
+            let began = Instant::now();
+            self.on_response(received.map_err(anyhow::Error::msg)?, rates)
+                .await?;
+            if began.elapsed() > YIELD_AFTER {
+                tokio::task::yield_now().await;
             }
-        };
-        let response = encoding.read_response(response?);
-        let ((head, log), units) = response.map_err(anyhow::Error::msg)?;
+        }
+        Ok(())
+    }
+
+    /// Takes in a response, and then waits as long as the throttles demand.
+    async fn on_response(&mut self, received: Received, rates: Rates) -> anyhow::Result<()> {
+        let Received {
+            head,
+            log,
+            position,
+            units,
+        } = received;
         let FetchResult {
             result,
             pause,
@@ -202,7 +227,7 @@ impl ReplicaFetcher {
         let pause = own_pause.max(pause.unwrap_or_default());
         let resume_at = (!pause.is_zero()).then(|| Instant::now() + pause);
         // The throttles have counted the units, also if a full disk refuses them.
-        let taken = self.take_in(&response, &leader, units);
+        let taken = self.take_in(&response, position, &leader, units);
         self.is_behind = self.log().offsets().log_end.0 < response.high_watermark;
         self.can_be_throttled = self.is_behind && !is_urgent;
         self.pause(resume_at.filter(|_| self.can_be_throttled))
@@ -259,7 +284,7 @@ impl ReplicaFetcher {
         tokio::time::sleep_until(at.min(ask_at)).await;
     }
 
-    /// Tells the leader what was synced since the last fetch.
+    /// Tells the leader what was synced since the last fetch or ack.
     async fn ack(&mut self, encoding: Encoding) {
         let Some(ack) = self.follower.ack(&offsets_of(self.log())) else {
             return;
@@ -280,6 +305,7 @@ impl ReplicaFetcher {
     fn take_in(
         &mut self,
         response: &FetchResponse,
+        position: Position,
         leader: &LogDescription,
         units: Bytes,
     ) -> anyhow::Result<()> {
@@ -294,9 +320,9 @@ impl ReplicaFetcher {
             || follower::can_continue(&offsets, leader.compacted_to.0, self.compacted_to);
         let decision = self
             .follower
-            .respond(response, &offsets, &epochs, unclean_epoch);
+            .respond(response, position, &offsets, &epochs, unclean_epoch);
         debug!(%topic, partition = index, log_end = offsets.log_end, bytes = units.len(), high_watermark = response.high_watermark,
-            step = ?decision.step, "fetched from the leader");
+            is_last = position.is_last, step = ?decision.step, "fetched from the leader");
         match decision.step {
             Step::Ignore => {}
             Step::Append if can_continue => {

@@ -1,19 +1,12 @@
 //! A partition that this node leads, and how far its other replicas are.
 
-use std::{
-    cmp::Reverse,
-    collections::BTreeMap,
-    ops::{ControlFlow, Range},
-    sync::Arc,
-    time::Duration,
-};
+use std::{cmp::Reverse, collections::BTreeMap, ops::ControlFlow, sync::Arc, time::Duration};
 
-use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard};
 use partition::{OffsetAndEpoch, Partition};
 use replication::{
     epochs::EpochHistory,
-    fetch::{self, Ack, FetchOutcome, FetchRefusal, FetchRequest, FetchResponse},
+    fetch::{self, Ack, FetchOutcome, FetchRefusal, FetchRequest},
     in_sync::{InSyncReplicas, LeaderLog, ReportedStart},
     isr_change::{IsrProposal, IsrRefusal},
     partition::{ConfiguredPartition, Nodes},
@@ -21,22 +14,15 @@ use replication::{
 };
 use storage::{
     blocking,
-    log::{LogDescription, Offsets, ReadError},
     units::{LeaderEpoch, Offset},
 };
 use tokio::{
     sync::Notify,
-    time::{Instant, sleep, timeout},
+    time::{Instant, timeout},
 };
 
-use super::messages::{FETCH_WAIT, KnownOffsets, epochs_of, offsets_of};
+use super::messages::{KnownOffsets, epochs_of, offsets_of};
 
-/// The most bytes of a response, except for a larger unit.
-const FETCH_BYTES: usize = 1 << 20;
-/// A follower that is further behind may need the disk, and other tasks must not wait with it.
-const INLINE_READ_OFFSETS_MAX: i64 = 1_000;
-/// How long a new high watermark waits for records that it can be sent with.
-const HIGH_WATERMARK_WAIT: Duration = Duration::from_millis(100);
 /// The replicas in sync can change while a deletion waits for them, so that they are looked up again after this time.
 const DELETION_WAIT: Duration = Duration::from_millis(100);
 /// How long to wait for newer metadata before an ISR is proposed again.
@@ -52,6 +38,8 @@ pub(super) struct LedPartition {
     /// The time from which the clock of `replicas` counts.
     started: Instant,
     state: Mutex<State>,
+    /// Acks take turns while the log is locked, so that a window of them blocks only one thread.
+    ack_turn: tokio::sync::Mutex<()>,
     /// Notified when another replica has a new log start offset.
     log_start_moved: Notify,
 }
@@ -65,20 +53,6 @@ struct State {
     leaving_until: Option<Instant>,
     /// The offset from which each replica last got units.
     sent_from: BTreeMap<i32, Offset>,
-}
-
-/// The response to a fetch, the description of the log, and the units.
-pub(super) type Fetched = Result<(FetchResponse, LogDescription, Bytes), FetchRefusal>;
-
-/// How a fetch is answered.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct FetchOptions {
-    /// The most bytes of a throttled response.
-    pub(super) bytes_max: Option<usize>,
-    /// Whether a new high watermark is sent at once, because consumers may read from the replica.
-    pub(super) reports_commits: bool,
-    /// Whether the replica has caught up, so that it gets only new units.
-    pub(super) is_in_sync: bool,
 }
 
 impl LedPartition {
@@ -105,6 +79,7 @@ impl LedPartition {
                 leaving_until: None,
                 sent_from: BTreeMap::new(),
             }),
+            ack_turn: tokio::sync::Mutex::new(()),
             log_start_moved: Notify::new(),
         };
         led.limit(&led.state());
@@ -182,71 +157,14 @@ impl LedPartition {
         Ok(outcome)
     }
 
-    /// Returns the response to a fetch that was validated. Waits until there is something that the replica does not know.
-    pub(super) async fn fetch(
-        &self,
-        request: &FetchRequest,
-        outcome: FetchOutcome,
-        known: KnownOffsets,
-        options: FetchOptions,
-    ) -> Fetched {
-        let log = self.partition.log();
-        let from = Offset(request.offset);
-        let without_units = |outcome| self.respond(request, outcome, from, Bytes::new());
-        if outcome != FetchOutcome::Append || options.bytes_max == Some(0) {
-            return Ok(without_units(outcome));
-        }
-        self.wait_for_news(request, known, options.reports_commits)
-            .await;
-        if !self.is_current() {
-            return Err(FetchRefusal::FencedLeaderEpoch);
-        }
-        let bytes_max = options.bytes_max.unwrap_or(FETCH_BYTES).min(FETCH_BYTES);
-        let read = || {
-            let compacted_to = log.compacted_to();
-            let read = log.read_for_replica(from, bytes_max, true)?;
-            let response = self.respond(request, outcome, read.end, read.to_bytes()?);
-            // The description must be that of the segment that was read.
-            let is_replaced = response.1.compacted_to != compacted_to;
-            Ok(if is_replaced {
-                without_units(outcome)
-            } else {
-                response
-            })
-        };
-        let is_short = log.offsets().log_end.0 - request.offset < INLINE_READ_OFFSETS_MAX;
-        let response = if is_short {
-            read()
-        } else {
-            blocking::run_in_place(read)
-        };
-        match response {
-            Ok(response) if self.may_send(request, &response.2, options) => Ok(response),
-            Ok(_) => {
-                log.suspect(from);
-                Err(FetchRefusal::NotAReplica)
-            }
-            // Retention has removed the units meanwhile.
-            Err(ReadError::OutOfRange { .. }) => Ok(without_units(FetchOutcome::BelowFirstKept)),
-            Err(error) => {
-                log.suspect(from);
-                tracing::error!(topic = %self.partition.topic, partition = self.partition.key.index, %error,
-                    "a replica cannot copy the log");
-                Err(FetchRefusal::NotAReplica)
-            }
-        }
+    /// See [`InSyncReplicas::takes_pushes`].
+    pub(super) fn takes_pushes(&self, request: &FetchRequest) -> Option<i64> {
+        self.state().replicas.takes_pushes(request)
     }
 
-    /// Verifies units that may be damaged: they are old, or the replica has refused them. It could not tell a damaged leader epoch from a new one.
-    fn may_send(&self, request: &FetchRequest, units: &Bytes, options: FetchOptions) -> bool {
-        if units.is_empty() {
-            return true;
-        }
-        let from = Offset(request.offset);
-        let is_repeated = self.state().sent_from.insert(request.node, from) == Some(from);
-        let is_valid =
-            || blocking::run_briefly(|| self.partition.log().are_valid(from, units.clone()));
-        options.is_in_sync && !is_repeated || is_valid()
+    /// Notes that a replica gets units from this offset on. Returns whether it has got them before.
+    pub(super) fn note_sent(&self, node: i32, from: Offset) -> bool {
+        self.state().sent_from.insert(node, from) >= Some(from)
     }
 
     /// Returns whether this node still leads in the same epoch.
@@ -283,80 +201,26 @@ impl LedPartition {
         has_deleted
     }
 
-    async fn wait_for_news(
-        &self,
-        request: &FetchRequest,
-        known: KnownOffsets,
-        reports_commits: bool,
-    ) {
-        let log = self.partition.log();
-        let mut extents = log.watch_extent();
-        // A replica deletes only records that it has.
-        let log_start = known
-            .log_start
-            .filter(|_| request.acked_end >= log.offsets().log_start.0);
-        let until = Instant::now() + FETCH_WAIT;
-        loop {
-            let offsets = log.offsets();
-            let is_known = known.high_watermark == offsets.high_watermark.0;
-            // If nothing is uncommitted, the high watermark changes only after an append.
-            let is_idle = is_known && offsets.high_watermark == offsets.log_end;
-            let wait = if is_idle {
-                until.saturating_duration_since(Instant::now())
-            } else {
-                HIGH_WATERMARK_WAIT
-            };
-            let has_moved = |extent: &Range<Offset>| {
-                extent.end.0 > request.offset
-                    || log_start.is_some_and(|start| extent.start.0 > start)
-            };
-            let committed = async {
-                let is_newer = |offsets: &Offsets| offsets.high_watermark.0 > known.high_watermark;
-                // The sender lives as long as the log.
-                let _ = log.watch().wait_for(is_newer).await;
-            };
-            let has_news = tokio::select! {
-                _ = extents.wait_for(has_moved) => true,
-                () = committed, if reports_commits => true,
-                () = self.partition.confirmations().requested_after(request.confirmed) => true,
-                () = sleep(wait) => false,
-            };
-            let is_over = has_news || !is_known || Instant::now() >= until || !self.is_current();
-            if is_over {
-                return;
-            }
-        }
-    }
-
-    /// Returns a response with units that end at `end`.
-    fn respond(
-        &self,
-        request: &FetchRequest,
-        outcome: FetchOutcome,
-        end: Offset,
-        units: Bytes,
-    ) -> (FetchResponse, LogDescription, Bytes) {
-        let log = self.partition.log();
-        let description = log.describe(Offset(request.offset), end);
-        let response = FetchResponse {
-            broker_epoch: request.broker_epoch,
-            leader_epoch: self.epoch.0,
-            number: request.number,
-            confirm: self.partition.confirmations().requested(),
-            // It is read last, so that it is not below the log start.
-            high_watermark: log.offsets().high_watermark.0,
-            first_kept: description.first_kept.0,
-            outcome,
-        };
-        (response, description, units)
-    }
-
     /// Takes in what a replica has synced.
-    pub(super) fn acked(&self, ack: &Ack) {
-        let mut state = self.state();
+    pub(super) async fn acked(&self, ack: &Ack) {
+        let _turn = self.ack_turn.lock().await;
+        self.apply_ack(&mut self.state(), ack);
+    }
+
+    /// Works like [`Self::acked`], unless the state or the log is locked. Returns whether it has taken the ack.
+    pub(super) fn try_acked(&self, ack: &Ack) -> bool {
+        let state = self.state.try_lock();
+        let Some(mut state) = state.filter(|_| !self.partition.log().is_locked()) else {
+            return false;
+        };
+        self.apply_ack(&mut state, ack);
+        true
+    }
+
+    fn apply_ack(&self, state: &mut State, ack: &Ack) {
         let log_end = self.partition.offsets().log_end.0;
         state.replicas.acked(ack, log_end, millis(self.started));
-        self.limit(&state);
+        self.limit(state);
     }
 
     /// Returns whether another ISR should be proposed, or one is proposed.

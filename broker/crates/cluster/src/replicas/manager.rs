@@ -1,5 +1,6 @@
 //! Begins and ends the roles of this node when the metadata changes.
 
+mod fetches;
 mod isr_changes;
 
 use std::{
@@ -8,12 +9,11 @@ use std::{
     time::Duration,
 };
 
-use bytes::Bytes;
 use futures::future::BoxFuture;
 use metadata::{Image, Metadata, PartitionState};
 use parking_lot::{Mutex, RwLock};
 use partition::{Registry, Replica, Slot};
-use peers::{Payload, Peers, Purpose};
+use peers::{Peers, Purpose};
 use replication::{
     election,
     follower::Follower,
@@ -22,10 +22,7 @@ use replication::{
     repair::must_replace,
 };
 use settings::{ClusterConfig, ClusterTimeouts, LiveConfig};
-use storage::{
-    log::LogDescription,
-    units::{Offset, PartitionKey, TopicId},
-};
+use storage::units::{Offset, PartitionKey, TopicId};
 use tokio::{
     sync::{Notify, watch},
     task::JoinHandle,
@@ -33,11 +30,10 @@ use tokio::{
 };
 
 use super::{
-    encoding::Encoding,
     following::ReplicaFetcher,
-    leading::{FetchOptions, LedPartition},
-    messages::{AckCall, FetchCall, FetchResult, LeaderEpochOf, ReplicaBehind},
-    throttle::{Rates, Side, Throttle},
+    leading::LedPartition,
+    messages::{LeaderEpochOf, ReplicaBehind},
+    throttle::{Side, Throttle},
 };
 
 /// A replica that copies its leader's log.
@@ -301,75 +297,6 @@ impl ReplicaManager {
         self.led.read().get(&key).map(Arc::clone)
     }
 
-    /// Answers a fetch of another replica.
-    pub(crate) async fn handle_fetch(
-        &self,
-        encoding: Encoding,
-        payload: &[u8],
-    ) -> Result<Payload, String> {
-        let (call, known) = encoding.read_call(payload)?;
-        let FetchCall {
-            topic,
-            partition: index,
-            request,
-            bytes_max,
-            prepaid,
-            is_first,
-        } = call;
-        let key = PartitionKey { topic, index };
-        let led = self
-            .led(key)
-            .ok_or("this node does not lead the partition")?;
-        let image = self.metadata.image();
-        let rules = rules_of(&image, key).ok_or("the partition does not exist")?;
-        let nodes = self.nodes(&image);
-        let is_in_sync = rules.isr.contains(&request.node);
-        let is_unproven = rules.unproven.contains(&request.node);
-        let is_urgent = is_unproven || !is_in_sync && led.waits_for(request.node, &nodes);
-        let rates = if is_in_sync || is_urgent {
-            Rates::default()
-        } else {
-            self.sent.rates(&image, key)
-        };
-        let options = FetchOptions {
-            bytes_max: bytes_max
-                .into_iter()
-                .chain(self.sent.response_bytes(rates))
-                .min(),
-            reports_commits: self.has_rack_selector && is_in_sync,
-            is_in_sync: is_in_sync && !is_unproven,
-        };
-        let fetched = match led.validate(&request, known, &rules, &nodes) {
-            Ok(outcome) => {
-                if (is_unproven || !is_in_sync) && led.wants_isr_change(&nodes) {
-                    self.isr_may_change.notify_one();
-                }
-                led.fetch(&request, outcome, known, options).await
-            }
-            Err(refusal) => Err(refusal),
-        };
-        let (result, mut log, units) = match fetched {
-            Ok((response, log, units)) => (Ok(response), log, units),
-            Err(refusal) => (Err(refusal), LogDescription::default(), Bytes::new()),
-        };
-        // The ids that this node lacks are not in its log, and other replicas may have them.
-        log.message_ids |= rules.lacking_ids.contains_key(&self.node);
-        let pause = self
-            .sent
-            .take(rates, units.len().saturating_sub(prepaid.unwrap_or(0)));
-        let pause = (!pause.is_zero()).then_some(pause);
-        let announces = is_first && !is_in_sync && options.bytes_max.is_some() && !units.is_empty();
-        let announced = announces.then_some(units.len());
-        let units = if announces { Bytes::new() } else { units };
-        let head = FetchResult {
-            result,
-            pause,
-            announced,
-            is_urgent,
-        };
-        encoding.write_response((head, log), units)
-    }
-
     /// Waits until all replicas in sync have deleted the records below `start`. Returns false if another node leads the partition.
     pub async fn wait_until_deleted(&self, key: PartitionKey, start: Offset) -> bool {
         if let Some(led) = self.led(key) {
@@ -384,20 +311,6 @@ impl ReplicaManager {
                 return true;
             }
         }
-    }
-
-    /// Takes in what another replica has synced.
-    pub(crate) fn handle_ack(&self, encoding: Encoding, payload: &[u8]) -> Result<Payload, String> {
-        let (call, ()) = encoding.read_call(payload)?;
-        let AckCall {
-            topic,
-            partition: index,
-            ack,
-        } = call;
-        if let Some(led) = self.led(PartitionKey { topic, index }) {
-            led.acked(&ack);
-        }
-        Ok(Payload::default())
     }
 
     /// Returns the partitions that this node leads, and of which too few replicas keep up. Their ISR does not show that: it keeps its minimum.

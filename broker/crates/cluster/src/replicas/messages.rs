@@ -57,6 +57,21 @@ pub(super) struct FetchResult {
     pub(super) is_urgent: bool,
 }
 
+impl FetchResult {
+    /// Returns a head that asks for no pause.
+    pub(super) fn unthrottled(
+        result: Result<FetchResponse, FetchRefusal>,
+        is_urgent: bool,
+    ) -> Self {
+        Self {
+            result,
+            pause: None,
+            announced: None,
+            is_urgent,
+        }
+    }
+}
+
 /// A leader epoch of a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LeaderEpochOf {
@@ -87,7 +102,7 @@ pub struct ReplicaBehind {
     pub throttle: Option<u64>,
 }
 
-/// Tells the leader what was synced while the next fetch waits.
+/// Tells the leader what was synced while a fetch is open.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct AckCall {
     pub(super) topic: TopicId,

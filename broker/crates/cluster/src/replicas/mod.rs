@@ -1,13 +1,13 @@
 //! Copies the logs of partitions between the nodes of a cluster.
 //!
 //! ```text
-//! leader    append ──▶ waiting fetch responds ──▶ … ──▶ ack ──▶ high watermark ──▶ producer gets its response
+//! leader    append ──▶ open fetch responds ──▶ … ──▶ ack ──▶ high watermark ──▶ producer gets its response
 //!             │                │                      ▲
 //!             └─ sync          ▼                      │
-//! follower              append ──▶ fetch again ── sync
+//! follower                   append ──────────────▶ sync
 //! ```
 //! The crate `replication` has the rules. [`ReplicaManager`] begins and ends the roles of this node when the metadata changes: [`leading`] knows how far the other
-//! replicas of a partition are, and limits what its log commits; [`following`] copies the leader's log. [`draining`] finishes the appends of a
+//! replicas of a partition are, and limits what its log commits; [`open_fetch`] sends them new units; [`following`] copies the leader's log. [`draining`] finishes the appends of a
 //! leader before a planned change. [`throttle`] limits the rate of replicas that are not in sync. [`lacking_ids`] marks a replica that misses
 //! removed records, and [`id_copy`] brings it their message ids.
 
@@ -19,6 +19,7 @@ mod lacking_ids;
 mod leading;
 mod manager;
 mod messages;
+mod open_fetch;
 mod throttle;
 
 pub(crate) use encoding::Encoding;

@@ -1,0 +1,42 @@
+"""A leader pushes batches to its followers in sync. The rules are tested in `replication`; this tests that nodes use them."""
+
+from __future__ import annotations
+
+from harness.clients import create_topic, send_all
+from harness.cluster import Cluster
+from harness.commands import records
+from harness.node import Node
+from harness.waiting import wait_until
+
+COUNT = 40
+# These records fill about four segments.
+VALUE, SEGMENT_BYTES = "v" * 100_000, 1 << 20
+
+
+def produce_and_count_pushes(leader: Node, follower: Node) -> int:
+    """Produces one batch after the other, and returns how many of them the follower has got without fetching again."""
+    assert follower.ctl("debug", "log-level", "broker=debug").returncode == 0
+    mark = len(follower.log())
+    offsets = send_all(leader.kafka, "t", [VALUE] * COUNT, **{"batch.num.messages": 1, "max.in.flight": 1})
+    assert offsets == list(range(offsets[0], offsets[0] + COUNT))
+
+    def responses() -> list[str]:
+        lines = follower.log_since(mark, r"fetched from the leader topic=t .* bytes=[1-9]")
+        return lines if len(lines) >= COUNT else []
+
+    return sum("is_last=false" in line for line in wait_until("a response for each batch", responses))
+
+
+def test_a_follower_gets_pushes_across_segments_and_after_a_kill(cluster: Cluster) -> None:
+    create_topic(cluster.bootstrap, "t", config={"segment.bytes": str(SEGMENT_BYTES)})
+    cluster.in_sync()
+    leader = cluster.leader("t")
+    follower = cluster.others(leader)[0]
+    assert produce_and_count_pushes(leader, follower) > COUNT * 3 // 4
+    follower.kill()
+    follower.start()
+    cluster.in_sync()
+    assert produce_and_count_pushes(leader, follower) > COUNT * 3 // 4
+    leader.kill()
+    cluster.new_leader("t", 0, leader)
+    assert len(records(cluster, "t")) == 2 * COUNT

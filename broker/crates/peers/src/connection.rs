@@ -23,7 +23,8 @@ use super::message::{DONE, Outgoing, PARTIAL, Payload, Reader, WITHOUT_RESPONSE,
 /// Messages that wait to be written. A caller waits if there are more.
 const QUEUE_LEN: usize = 1024;
 
-/// The bytes of partial responses that may wait for their callers. A call whose response exceeds them fails, so that it delays no other call.
+/// The bytes of partial responses that may wait behind earlier ones of their calls. A call whose response exceeds them fails, so that the
+/// connection is still read. A caller that keeps up needs none of them.
 const RECEIVED_BYTES_MAX: usize = 64 << 20;
 
 /// A received response counts with at least this size, because it keeps the buffer into which it was read.
@@ -34,7 +35,7 @@ const TOO_SLOW: &str = "responses arrive faster than this node takes them in";
 /// The response to a call: its payload, or the error message of the other node.
 pub(super) type Response = Result<Bytes, String>;
 
-/// A message in a queue. Only a partial response counts against a budget: any other call has at most one message under way.
+/// A message in a queue, with its part of the queue's budget.
 #[derive(Debug)]
 pub(super) struct Queued<M> {
     pub(super) message: M,
@@ -164,7 +165,16 @@ async fn read_responses(
     let budget = MemoryBudget::new(RECEIVED_BYTES_MAX);
     while let Ok(Some(message)) = reader.next().await {
         received.fetch_add(message.payload.len(), Ordering::Relaxed);
+        let mut waiting = waiting.lock();
+        let Some(waiting) = waiting.as_mut() else {
+            return;
+        };
+        // The caller may have stopped waiting.
+        let Some(caller) = waiting.get(&message.call) else {
+            continue;
+        };
         let (response, is_last) = match message.kind {
+            PARTIAL if caller.is_empty() => (Ok(message.payload).into(), false),
             PARTIAL => match queue_partial(message.payload, &budget) {
                 Some(response) => (response, false),
                 None => (Err(TOO_SLOW.to_owned()).into(), true),
@@ -175,16 +185,8 @@ async fn read_responses(
                 (Err(error).into(), true)
             }
         };
-        let caller = waiting.lock().as_mut().and_then(|waiting| {
-            if is_last {
-                waiting.remove(&message.call)
-            } else {
-                waiting.get(&message.call).cloned()
-            }
-        });
-        // The caller may have stopped waiting.
-        if let Some(caller) = caller {
-            let _ = caller.unbounded_send(response);
+        if caller.unbounded_send(response).is_err() || is_last {
+            waiting.remove(&message.call);
         }
     }
 }

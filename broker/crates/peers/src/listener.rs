@@ -28,8 +28,8 @@ const HANDSHAKES_MAX: usize = 64;
 
 /// Responses that wait to be written.
 const QUEUE_LEN: usize = 1024;
-/// The bytes of partial responses that wait to be written. On a slow link, the responses to all other calls wait behind them.
-const PARTIAL_BYTES_MAX: usize = 1 << 20;
+/// The bytes of the responses that wait to be written. On a slow link, the responses to all other calls wait behind them.
+const QUEUED_BYTES_MAX: usize = 1 << 20;
 
 /// The node that calls.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -49,24 +49,30 @@ pub struct Responder {
 }
 
 impl Responder {
-    /// Sends a response that another one follows. Waits while the connection is behind; calls take turns then.
+    /// Sends a response that another one follows.
     pub async fn send(&self, payload: Payload) -> Result<(), String> {
-        let ended = || "the connection has ended".to_owned();
+        let response = Outgoing {
+            call: self.call,
+            kind: PARTIAL,
+            payload,
+        };
+        let queued = self.enqueue(response).await;
+        queued.ok_or_else(|| "the connection has ended".to_owned())
+    }
+
+    /// Waits while the connection is behind; all calls take turns then. Returns `None` if it has ended.
+    async fn enqueue(&self, message: Outgoing) -> Option<()> {
         // A message that was queued while the connection ended can keep its part of the budget.
         let reserved = tokio::select! {
             biased;
-            reserved = self.budget.reserve(payload.len()) => reserved,
-            () = self.queue.closed() => return Err(ended()),
+            reserved = self.budget.reserve(message.payload.len()) => reserved,
+            () = self.queue.closed() => return None,
         };
         let queued = Queued {
+            message,
             _reserved: reserved,
-            message: Outgoing {
-                call: self.call,
-                kind: PARTIAL,
-                payload,
-            },
         };
-        self.queue.send(queued).await.map_err(|_closed| ended())
+        self.queue.send(queued).await.ok()
     }
 }
 
@@ -170,7 +176,7 @@ async fn serve_connection<H: Handler>(
     handler: &Arc<H>,
 ) {
     let (responses, queue) = mpsc::channel(QUEUE_LEN);
-    let budget = MemoryBudget::new(PARTIAL_BYTES_MAX);
+    let budget = MemoryBudget::new(QUEUED_BYTES_MAX);
     let read = async {
         while let Ok(Some(message)) = reader.next().await {
             // The cluster may have raised its level since the handshake. The next handshake names the reason.
@@ -198,7 +204,7 @@ async fn serve_connection<H: Handler>(
                 let response = respond(&*handler, caller, message, &responder).await;
                 if has_response {
                     // The connection may have ended.
-                    let _ = responder.queue.send(response.into()).await;
+                    responder.enqueue(response).await;
                 }
             });
         }

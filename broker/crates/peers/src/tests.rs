@@ -128,15 +128,15 @@ async fn partial_responses_arrive_in_order_and_a_slow_caller_delays_no_other() {
     while slow.received_bytes() < 70 << 20 {
         peer.call(Kind::Status, vec![], TIMEOUT).await.unwrap();
     }
-    for number in 0..64 {
+    let mut other = start_call(1).await.unwrap();
+    assert_eq!(other.next().await.unwrap().len(), 1 << 20);
+    assert!(other.next().await.unwrap().is_empty());
+
+    for number in 0..=64 {
         assert_eq!(slow.next().await.unwrap()[0], number);
     }
     let error = slow.next().await.unwrap_err().to_string();
     assert!(error.contains("faster than this node"), "{error}");
-
-    let mut next = start_call(1).await.unwrap();
-    assert_eq!(next.next().await.unwrap().len(), 1 << 20);
-    assert!(next.next().await.unwrap().is_empty());
 }
 
 #[test]

@@ -50,18 +50,22 @@ impl Log {
     /// `i64::MAX` if there are none; on a follower, it is the leader's high watermark. Returns false if the log is in another epoch: then nothing
     /// changes.
     pub fn limit_commit(&self, epoch: LeaderEpoch, end: Offset) -> bool {
-        let mut writer = self.writer();
+        self.set_commit_limit(&mut self.writer(), epoch, end)
+    }
+
+    /// Works like [`Self::limit_commit`], but also returns false if the log is locked. The holder of the lock may be waiting for the disk.
+    pub fn try_limit_commit(&self, epoch: LeaderEpoch, end: Offset) -> bool {
+        let writer = self.writer.try_lock();
+        writer.is_some_and(|mut writer| self.set_commit_limit(&mut writer, epoch, end))
+    }
+
+    fn set_commit_limit(&self, writer: &mut Writer, epoch: LeaderEpoch, end: Offset) -> bool {
         if writer.epoch.is_none_or(|(current, _)| current != epoch) {
             return false;
         }
         writer.progress.limit(end);
-        self.advance_high_watermark(&mut writer);
+        self.advance_high_watermark(writer);
         true
-    }
-
-    /// Returns whether a call of [`Self::limit_commit`] would have to wait now. The holder of the lock may be waiting for the disk.
-    pub fn is_locked(&self) -> bool {
-        self.writer.is_locked()
     }
 
     /// Notes that all replicas have the log up to `end` on their disks, also those that are not in sync. Compaction removes no tombstone, marker or FIRE

@@ -21,7 +21,10 @@ use tokio::{
     time::{Instant, timeout},
 };
 
-use super::messages::{KnownOffsets, epochs_of, offsets_of};
+use super::{
+    messages::{KnownOffsets, epochs_of, offsets_of},
+    response_size::{ResponseSize, Round},
+};
 
 /// The replicas in sync can change while a deletion waits for them, so that they are looked up again after this time.
 const DELETION_WAIT: Duration = Duration::from_millis(100);
@@ -53,6 +56,8 @@ struct State {
     leaving_until: Option<Instant>,
     /// The offset from which each replica last got units.
     sent_from: BTreeMap<i32, Offset>,
+    /// The size of the responses to each replica that has had to catch up.
+    response_sizes: BTreeMap<i32, ResponseSize>,
 }
 
 impl LedPartition {
@@ -78,6 +83,7 @@ impl LedPartition {
                 proposed_at: None,
                 leaving_until: None,
                 sent_from: BTreeMap::new(),
+                response_sizes: BTreeMap::new(),
             }),
             ack_turn: tokio::sync::Mutex::new(()),
             log_start_moved: Notify::new(),
@@ -104,6 +110,12 @@ impl LedPartition {
 
     /// Tells the log how far it may commit, and the requests that wait what the replicas have confirmed.
     fn limit(&self, state: &State) {
+        let end = self.publish_progress(state);
+        self.partition.log().limit_commit(self.epoch, end);
+    }
+
+    /// Does the part of [`Self::limit`] that needs no lock of the log. Returns how far the log may commit.
+    fn publish_progress(&self, state: &State) -> Offset {
         let withheld_from = state.takeover.commit_limit(millis(self.started));
         let end = state.replicas.commit_limit().min(withheld_from);
         let confirmations = self.partition.confirmations();
@@ -112,7 +124,7 @@ impl LedPartition {
             .set_followers_start(Offset(state.replicas.kept_from()));
         let log = self.partition.log();
         log.set_replicated_to(Offset(state.replicas.replicated_to()));
-        log.limit_commit(self.epoch, Offset(end));
+        Offset(end)
     }
 
     /// Applies the new replicas and in-sync replicas of the partition.
@@ -162,6 +174,17 @@ impl LedPartition {
         self.state().replicas.takes_pushes(request)
     }
 
+    /// Returns the most bytes of the response to a replica that is neither in sync nor throttled.
+    pub(super) fn catch_up_bytes(&self, request: &FetchRequest) -> usize {
+        let round = Round {
+            at: Instant::now(),
+            replica_end: request.offset,
+            leader_end: self.partition.offsets().log_end.0,
+        };
+        let sizes = &mut self.state().response_sizes;
+        sizes.entry(request.node).or_default().next(round)
+    }
+
     /// Notes that a replica gets units from this offset on. Returns whether it has got them before.
     pub(super) fn note_sent(&self, node: i32, from: Offset) -> bool {
         self.state().sent_from.insert(node, from) >= Some(from)
@@ -204,23 +227,24 @@ impl LedPartition {
     /// Takes in what a replica has synced.
     pub(super) async fn acked(&self, ack: &Ack) {
         let _turn = self.ack_turn.lock().await;
-        self.apply_ack(&mut self.state(), ack);
+        let mut state = self.state();
+        self.note_ack(&mut state, ack);
+        self.limit(&state);
     }
 
-    /// Works like [`Self::acked`], unless the state or the log is locked. Returns whether it has taken the ack.
+    /// Works like [`Self::acked`], unless the state or the log is locked. If this returns false, the ack must be taken in again.
     pub(super) fn try_acked(&self, ack: &Ack) -> bool {
-        let state = self.state.try_lock();
-        let Some(mut state) = state.filter(|_| !self.partition.log().is_locked()) else {
+        let Some(mut state) = self.state.try_lock() else {
             return false;
         };
-        self.apply_ack(&mut state, ack);
-        true
+        self.note_ack(&mut state, ack);
+        let end = self.publish_progress(&state);
+        self.partition.log().try_limit_commit(self.epoch, end)
     }
 
-    fn apply_ack(&self, state: &mut State, ack: &Ack) {
+    fn note_ack(&self, state: &mut State, ack: &Ack) {
         let log_end = self.partition.offsets().log_end.0;
         state.replicas.acked(ack, log_end, millis(self.started));
-        self.limit(state);
     }
 
     /// Returns whether another ISR should be proposed, or one is proposed.

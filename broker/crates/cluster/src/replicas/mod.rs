@@ -20,6 +20,7 @@ mod leading;
 mod manager;
 mod messages;
 mod open_fetch;
+mod response_size;
 mod throttle;
 
 pub(crate) use encoding::Encoding;

@@ -20,12 +20,9 @@ use tokio::{
 use super::{
     leading::LedPartition,
     messages::{FETCH_WAIT, KnownOffsets},
+    response_size::{FETCH_BYTES, PUSH_WINDOW_BYTES},
 };
 
-/// The most bytes of a response, except for a larger unit.
-const FETCH_BYTES: usize = 1 << 20;
-/// A replica that has not acked this many pushed bytes of a partition must fetch again.
-const PUSH_WINDOW_BYTES: usize = 16 << 20;
 /// The most pushes in a window. A replica writes each of them alone, so a slow one catches up sooner with one large response to its next fetch.
 const WINDOW_PUSHES_MAX: usize = 64;
 /// Pushes end after a pause of this length. Only the next fetch tells the leader that an idle replica still has everything.
@@ -38,8 +35,8 @@ const HIGH_WATERMARK_WAIT: Duration = Duration::from_millis(100);
 /// How a fetch is answered.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct FetchOptions {
-    /// The most bytes of a throttled response.
-    pub(super) bytes_max: Option<usize>,
+    /// The most bytes of a response, except for a larger unit.
+    pub(super) bytes_max: usize,
     /// Whether a new high watermark is sent at once, because consumers may read from the replica.
     pub(super) reports_commits: bool,
     /// Whether the replica has caught up, so that it gets only new units.
@@ -104,7 +101,7 @@ impl<'a> OpenFetch<'a> {
 
     /// Returns the next response. Waits until there is something that the replica does not know.
     pub(super) async fn next(&mut self) -> Result<(Fetched, Position), FetchRefusal> {
-        let fetched = if self.outcome == FetchOutcome::Append && self.options.bytes_max != Some(0) {
+        let fetched = if self.outcome == FetchOutcome::Append && self.options.bytes_max > 0 {
             self.wait_for_news().await;
             self.read()?
         } else {
@@ -174,7 +171,7 @@ impl<'a> OpenFetch<'a> {
         }
         let partition = &self.led.partition;
         let (log, from) = (partition.log(), self.offset());
-        let bytes_max = (self.options.bytes_max).map_or(FETCH_BYTES, |max| max.min(FETCH_BYTES));
+        let bytes_max = self.options.bytes_max;
         let read = || {
             let compacted_to = log.compacted_to();
             let read = log.read_for_replica(from, bytes_max, true)?;
@@ -187,7 +184,8 @@ impl<'a> OpenFetch<'a> {
                 fetched
             })
         };
-        let is_short = log.offsets().log_end.0 - from.0 < INLINE_READ_OFFSETS_MAX;
+        let is_short =
+            bytes_max <= FETCH_BYTES && log.offsets().log_end.0 - from.0 < INLINE_READ_OFFSETS_MAX;
         let fetched = if is_short {
             read()
         } else {

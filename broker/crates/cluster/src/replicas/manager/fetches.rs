@@ -13,6 +13,7 @@ use crate::replicas::{
     encoding::Encoding,
     messages::{AckCall, FetchCall, FetchResult},
     open_fetch::{FetchOptions, Fetched, OpenFetch},
+    response_size::FETCH_BYTES,
     throttle::Rates,
 };
 
@@ -52,7 +53,11 @@ impl ReplicaManager {
         let bytes_max = bytes_max.min();
         let is_proven_in_sync = is_in_sync && !is_unproven;
         let options = FetchOptions {
-            bytes_max,
+            bytes_max: match bytes_max {
+                Some(throttled) => throttled.min(FETCH_BYTES),
+                None if is_in_sync => FETCH_BYTES,
+                None => led.catch_up_bytes(&request),
+            },
             reports_commits: self.has_rack_selector && is_in_sync,
             is_in_sync: is_proven_in_sync,
             may_push: encoding == Encoding::Pushed && is_proven_in_sync && bytes_max.is_none(),

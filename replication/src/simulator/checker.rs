@@ -109,7 +109,7 @@ impl Checker {
     }
 
     /// A node begins to lead.
-    pub(super) fn leads<L: Log>(&mut self, node: NodeId, epoch: LeaderEpoch, log: &L) {
+    pub(super) fn leads<L: SimulatedLog>(&mut self, node: NodeId, epoch: LeaderEpoch, log: &L) {
         let known = *self.leaders.entry(epoch).or_insert(node);
         let detail = || format!("nodes {known} and {node} lead in epoch {epoch}");
         self.check("an epoch has one leader", known == node, detail);
@@ -119,7 +119,9 @@ impl Checker {
         let agreed = self.agreed_end(log);
         if self.awaits_unclean_leader {
             self.awaits_unclean_leader = false;
-            self.forget_from(agreed, log.offsets().first_kept);
+            // It was not in sync, so it may not have synced all that it has. It commits that part again.
+            let kept = agreed.min(log.promised_end());
+            self.forget_from(kept, log.offsets().first_kept);
         }
         // A node may learn late that it was elected, when others have led since.
         let earlier = self.committed_in.partition_point(|e| *e < epoch);

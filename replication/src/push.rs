@@ -38,7 +38,7 @@ pub struct SentUnits {
     pub size: usize,
 }
 
-/// What the leader has sent in response to one fetch.
+/// Tracks the responses to one fetch: the next offset, the last high watermark, and the pushes that the replica has not acked.
 #[derive(Clone, Debug)]
 pub struct FetchCursor {
     offset: Offset,

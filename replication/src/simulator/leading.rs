@@ -349,7 +349,8 @@ impl<L: SimulatedLog> Node<L> {
         let offsets = log.offsets();
         'fetches: for (node, mut fetch) in std::mem::take(&mut leading.waiting) {
             while leading.has_news(&fetch, &offsets, env.now) {
-                let (request, from) = (&fetch.request, fetch.cursor.offset());
+                let request = &fetch.request;
+                let from = fetch.cursor.offset();
                 let units = log.read(from, ReadUpTo::Replica, self.settings.fetch_frames_max);
                 let units = units.ok();
                 let decoded = units.as_ref().map(L::decode).unwrap_or_default();

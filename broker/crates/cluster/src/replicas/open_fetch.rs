@@ -126,7 +126,8 @@ impl<'a> OpenFetch<'a> {
     async fn wait_for_news(&mut self) {
         let partition = &self.led.partition;
         let log = partition.log();
-        let (offset, high_watermark) = (self.cursor.offset(), self.cursor.high_watermark());
+        let offset = self.cursor.offset();
+        let high_watermark = self.cursor.high_watermark();
         let log_start = self.log_start.filter(|_| self.can_delete);
         let until = Instant::now() + self.wait_max;
         let is_known = |offsets: &Offsets| offsets.high_watermark.0 == high_watermark;
@@ -170,7 +171,8 @@ impl<'a> OpenFetch<'a> {
             return Err(FetchRefusal::FencedLeaderEpoch);
         }
         let partition = &self.led.partition;
-        let (log, from) = (partition.log(), self.offset());
+        let log = partition.log();
+        let from = self.offset();
         let bytes_max = self.options.bytes_max;
         let read = || {
             let compacted_to = log.compacted_to();
@@ -215,7 +217,8 @@ impl<'a> OpenFetch<'a> {
         if units.is_empty() {
             return true;
         }
-        let (log, from) = (self.led.partition.log(), self.offset());
+        let log = self.led.partition.log();
+        let from = self.offset();
         let is_repeated = self.led.note_sent(self.request.node, from);
         let is_valid = || blocking::run_briefly(|| log.are_valid(from, units.clone()));
         self.options.is_in_sync && !is_repeated || is_valid()

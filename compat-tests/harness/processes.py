@@ -8,6 +8,7 @@ import os
 import signal
 import subprocess
 import sys
+from collections.abc import Iterator
 from pathlib import Path
 
 from harness.environment import COMPAT_TESTS
@@ -77,19 +78,36 @@ def adopt_orphans() -> None:
         raise OSError(ctypes.get_errno(), "cannot adopt orphaned processes")
 
 
-def _children() -> list[int]:
+def children_of(parent: int) -> list[int]:
+    """Returns the ids of the processes that a process has started."""
     found = []
     for pid in filter(str.isdigit, os.listdir("/proc")):
         # A process may end meanwhile.
         with contextlib.suppress(OSError, IndexError):
-            if int(Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()[1]) == os.getpid():
+            if int(Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()[1]) == parent:
                 found.append(int(pid))
     return found
 
 
+@contextlib.contextmanager
+def frozen(pids: list[int]) -> Iterator[None]:
+    """Stops processes for the time of a block. Ignores those that have ended."""
+
+    def send(number: signal.Signals) -> None:
+        for pid in pids:
+            with contextlib.suppress(ProcessLookupError):
+                os.kill(pid, number)
+
+    send(signal.SIGSTOP)
+    try:
+        yield
+    finally:
+        send(signal.SIGCONT)
+
+
 def kill_descendants() -> None:
     """Kills all processes that this process has started, and those that they have started."""
-    while children := _children():
+    while children := children_of(os.getpid()):
         for child in children:
             with contextlib.suppress(ProcessLookupError):
                 os.kill(child, signal.SIGKILL)

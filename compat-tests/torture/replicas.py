@@ -12,6 +12,7 @@ from typing import TypeVar
 
 from harness.cluster import IN_SYNC_S
 from harness.node import Node
+from harness.processes import children_of, frozen
 from harness.waiting import wait_until
 
 from .load import Load, Shown, last_values, show
@@ -69,9 +70,11 @@ def compare_idle_cpu(world: World) -> list[str]:
         return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
 
     for _ in range(5):
-        before = {node: cpu_s(node) for node in world.cluster.nodes}
-        time.sleep(IDLE_S)
-        shares = {node.number: round((cpu_s(node) - seconds) / IDLE_S, 2) for node, seconds in before.items()}
+        # The workers of jobs are clients, too: that of an idle pull job reports ten times a second (ADR 38).
+        with frozen([worker for node in world.cluster.nodes for worker in children_of(node.pid)]):
+            before = {node: cpu_s(node) for node in world.cluster.nodes}
+            time.sleep(IDLE_S)
+            shares = {node.number: round((cpu_s(node) - seconds) / IDLE_S, 2) for node, seconds in before.items()}
         if max(shares.values()) <= IDLE_CPU_MAX:
             return []
     return [f"cpu: without clients, the nodes use these shares of a core: {shares}"]

@@ -2,8 +2,12 @@
 
 from __future__ import annotations
 
-from harness.clients import create_topic, send_all
-from harness.cluster import Cluster
+import time
+
+import pytest
+
+from harness.clients import create_topic, producer, send_all
+from harness.cluster import IN_SYNC_S, Cluster, Speed
 from harness.commands import records
 from harness.node import Node
 from harness.waiting import wait_until
@@ -40,3 +44,34 @@ def test_a_follower_gets_pushes_across_segments_and_after_a_kill(cluster: Cluste
     leader.kill()
     cluster.new_leader("t", 0, leader)
     assert len(records(cluster, "t")) == 2 * COUNT
+
+
+@pytest.mark.long(target="test-cluster")
+@pytest.mark.alone
+@pytest.mark.cluster(speed=Speed(round_trip_ms=200))
+def test_a_follower_catches_up_with_a_producer_that_sends_more_than_one_fetch_in_a_round_trip(cluster: Cluster) -> None:
+    create_topic(cluster.bootstrap, "t")
+    cluster.in_sync()
+    leader = cluster.leader("t")
+    follower = cluster.others(leader)[0]
+    errors = []
+    p = producer(leader.kafka)
+
+    def produce_for(seconds: int) -> None:
+        """Sends 9 MB a second. Responses of the usual size would bring half of that."""
+        for _ in range(10 * seconds):
+            p.produce("t", bytes(900_000), on_delivery=lambda error, _: errors.append(error))
+            p.poll(0)
+            time.sleep(0.1)
+
+    def has_caught_up() -> bool:
+        produce_for(1)
+        return follower.number in cluster.metadata().topics["t"].partitions[0].isrs
+
+    follower.kill()
+    produce_for(10)
+    assert not has_caught_up()
+    follower.start()
+    wait_until("the follower is in sync", has_caught_up, IN_SYNC_S)
+    assert p.flush(IN_SYNC_S) == 0
+    assert set(errors) == {None}

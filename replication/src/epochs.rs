@@ -32,7 +32,8 @@ impl EpochHistory {
 
     /// Forgets epochs that begin at `end` or later.
     pub fn truncate(&mut self, end: Offset) {
-        self.starts.retain(|(_, start)| *start < end);
+        let kept = self.starts.partition_point(|(_, start)| *start < end);
+        self.starts.truncate(kept);
     }
 
     /// Forgets the epochs of records that are removed, except the one of the last removed record: a follower may end exactly there, with another record.

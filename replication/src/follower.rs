@@ -103,13 +103,13 @@ impl Follower {
         self.is_fetching = false;
     }
 
-    /// Decides what a response leads to. `unclean_epoch` is the epoch of the last unclean election.
+    /// Decides what a response leads to. `epochs` is called only if the logs diverge. `unclean_epoch` is the epoch of the last unclean election.
     pub fn respond(
         &mut self,
         response: &FetchResponse,
         position: Position,
         log: &Offsets,
-        epochs: &EpochHistory,
+        epochs: impl FnOnce() -> EpochHistory,
         unclean_epoch: Option<LeaderEpoch>,
     ) -> Decision {
         if !self.accept(response, position, log) {
@@ -124,9 +124,10 @@ impl Follower {
             FetchOutcome::Append => Step::Append,
             FetchOutcome::BelowFirstKept => Step::StartAnew(response.first_kept),
             FetchOutcome::Diverging(leader) => {
+                let epochs = epochs();
                 let to = epochs.truncation_point(log.log_end, leader);
                 // After a kill, the high watermark is lower than what derived state describes. So it does not show whether committed records go.
-                if may_have_lost(log, epochs, unclean_epoch) {
+                if may_have_lost(log, &epochs, unclean_epoch) {
                     Step::StartAnew(response.first_kept)
                 } else if to >= log.high_watermark {
                     Step::Truncate(to)
@@ -233,7 +234,7 @@ mod tests {
     fn respond(response: &FetchResponse, unclean_epoch: Option<LeaderEpoch>) -> Decision {
         let mut follower = Follower::new(2, 102);
         follower.fetch(&LOG, &epochs());
-        follower.respond(response, ONLY, &LOG, &epochs(), unclean_epoch)
+        follower.respond(response, ONLY, &LOG, epochs, unclean_epoch)
     }
 
     #[test]
@@ -247,7 +248,7 @@ mod tests {
         let mut follower = Follower::new(2, 102);
         follower.fetch(&LOG, &epochs());
         follower.fetch(&LOG, &epochs());
-        let late = follower.respond(&response(FetchOutcome::Append), ONLY, &LOG, &epochs(), None);
+        let late = follower.respond(&response(FetchOutcome::Append), ONLY, &LOG, epochs, None);
         assert_eq!(late.step, Step::Ignore);
     }
 
@@ -258,7 +259,7 @@ mod tests {
             is_last: false,
         };
         let response = response(FetchOutcome::Append);
-        (follower.respond(&response, position, &LOG, &epochs(), None)).step
+        (follower.respond(&response, position, &LOG, epochs, None)).step
     }
 
     #[test]
@@ -294,7 +295,7 @@ mod tests {
             None,
             "the leader may have other records there"
         );
-        follower.respond(&response(FetchOutcome::Append), ONLY, &LOG, &epochs(), None);
+        follower.respond(&response(FetchOutcome::Append), ONLY, &LOG, epochs, None);
         assert_eq!(follower.ack(&LOG), None);
         assert_eq!(follower.ack(&synced).map(|ack| ack.acked_end), Some(110));
         assert_eq!(follower.ack(&synced), None);

@@ -101,10 +101,9 @@ impl<L: SimulatedLog> Node<L> {
         };
         let before = log.offsets();
         let unclean_epoch = image.partition.unclean_epoch;
-        let decision =
-            following
-                .follower
-                .respond(response, position, &before, log.epochs(), unclean_epoch);
+        let epochs = || log.epochs().clone();
+        let follower = &mut following.follower;
+        let decision = follower.respond(response, position, &before, epochs, unclean_epoch);
         if decision.step != Step::Ignore {
             following.under_way = Some((response.number, env.now));
         }

@@ -309,9 +309,11 @@ impl ReplicaFetcher {
         leader: &LogDescription,
         units: Bytes,
     ) -> anyhow::Result<()> {
-        let (log, epoch) = (Arc::clone(self.log()), self.replica.epoch);
+        let log = Arc::clone(self.log());
+        let epoch = self.replica.epoch;
         log.set_replicated_to(leader.replicated_to);
-        let (offsets, epochs) = (offsets_of(&log), epochs_of(&log));
+        let offsets = offsets_of(&log);
+        let epochs = || epochs_of(&log);
         let (topic, PartitionKey { topic: id, index }) = (&*self.replica.topic, self.replica.key);
         let image = self.metadata.image();
         let state = image.partition((id, index));
@@ -320,7 +322,7 @@ impl ReplicaFetcher {
             || follower::can_continue(&offsets, leader.compacted_to.0, self.compacted_to);
         let decision = self
             .follower
-            .respond(response, position, &offsets, &epochs, unclean_epoch);
+            .respond(response, position, &offsets, epochs, unclean_epoch);
         debug!(%topic, partition = index, log_end = offsets.log_end, bytes = units.len(), high_watermark = response.high_watermark,
             is_last = position.is_last, step = ?decision.step, "fetched from the leader");
         match decision.step {
@@ -348,7 +350,7 @@ impl ReplicaFetcher {
                 appended.and(deleted)?;
             }
             Step::Append | Step::StartAnew(_) => {
-                let is_lost = follower::may_have_lost(&offsets, &epochs, unclean_epoch);
+                let is_lost = follower::may_have_lost(&offsets, &epochs(), unclean_epoch);
                 // After a start, the index can be ahead of the high watermark.
                 let covered_to = self.registry.ids_covered_to(self.replica.key);
                 let misses_forget = leader.forgets_end.0 > offsets.high_watermark.max(covered_to.0);
@@ -381,7 +383,7 @@ impl ReplicaFetcher {
                     kept_in = "meta/truncated-*.bytes", "removed records that the new leader does not have");
             }
             Step::Diverged => {
-                error!(%topic, partition = index, ?offsets, ?epochs,
+                error!(%topic, partition = index, ?offsets, epochs = ?epochs(),
                     "the log differs from the leader's below the high watermark; the replica does not continue");
                 if image.level >= Level::REPAIRS
                     && state.is_some_and(|state| repair::outvotes(state, self.registry.node_id()))

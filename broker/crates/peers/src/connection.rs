@@ -18,7 +18,9 @@ use tokio::{
     sync::mpsc,
 };
 
-use super::message::{DONE, Outgoing, PARTIAL, Payload, Reader, WITHOUT_RESPONSE, flush, write};
+use super::message::{
+    BUFFER_BYTES, DONE, Outgoing, PARTIAL, Payload, Reader, WITHOUT_RESPONSE, flush, write,
+};
 
 /// Messages that wait to be written. A caller waits if there are more.
 const QUEUE_LEN: usize = 1024;
@@ -26,9 +28,6 @@ const QUEUE_LEN: usize = 1024;
 /// The bytes of partial responses that may wait behind earlier ones of their calls. A call whose response exceeds them fails, so that the
 /// connection is still read. A caller that keeps up needs none of them.
 const RECEIVED_BYTES_MAX: usize = 64 << 20;
-
-/// A received response counts with at least this size, because it keeps the buffer into which it was read.
-const RESPONSE_BYTES_MIN: usize = 4 << 10;
 
 const TOO_SLOW: &str = "responses arrive faster than this node takes them in";
 
@@ -193,8 +192,10 @@ async fn read_responses(
 
 /// Returns `None` if the budget has no space for a partial response.
 fn queue_partial(payload: Bytes, budget: &MemoryBudget) -> Option<Queued<Response>> {
+    // A small response keeps the whole buffer into which it was read.
+    let bytes = payload.len().max(BUFFER_BYTES);
     Some(Queued {
-        _reserved: budget.try_reserve_up_to_all(payload.len().max(RESPONSE_BYTES_MIN))?,
+        _reserved: budget.try_reserve_up_to_all(bytes)?,
         message: Ok(payload),
     })
 }

@@ -127,6 +127,16 @@ impl Identity {
         self.cluster.read().clone()
     }
 
+    /// Returns whether this is the cluster that the node belongs to; with `None`, whether it belongs to none.
+    pub(super) fn has_cluster(&self, cluster: Option<&ClusterName>) -> bool {
+        self.cluster.read().as_ref() == cluster
+    }
+
+    /// Returns whether the sender of a hello belongs to the cluster of this node.
+    pub(super) fn is_member(&self, hello: &Hello) -> bool {
+        hello.cluster.is_some() && self.has_cluster(hello.cluster.as_ref())
+    }
+
     /// Sets the cluster that the node belongs to.
     pub fn set_cluster(&self, cluster: ClusterName) {
         *self.cluster.write() = Some(cluster);

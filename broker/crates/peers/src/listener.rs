@@ -125,7 +125,7 @@ pub async fn serve<H: Handler>(
                 };
                 drop(permit);
                 if hello.purpose == Purpose::Grpc {
-                    let is_member = hello.cluster.is_some() && hello.cluster == identity.cluster();
+                    let is_member = identity.is_member(&hello);
                     // The other node sends nothing before the end of the handshake.
                     let (reader, _nothing) = reader.into_parts();
                     if let (true, Some(connection)) = (is_member, Stream::reunite(reader, writer)) {
@@ -183,11 +183,10 @@ async fn serve_connection<H: Handler>(
             if !identity.levels.allows_release(hello.level) {
                 return;
             }
-            // This node may have joined the cluster since the handshake.
-            let is_member = hello.cluster.is_some() && hello.cluster == identity.cluster();
             let caller = Caller {
                 node_id: hello.node_id,
-                is_member,
+                // This node may have joined the cluster since the handshake.
+                is_member: identity.is_member(hello),
             };
             let has_response = message.call != WITHOUT_RESPONSE;
             let is_handled = |kind| handler.try_handle(caller, kind, &message.payload);

@@ -24,6 +24,10 @@ pub(super) const PARTIAL: u8 = 2;
 
 /// The largest message. A snapshot of the metadata is the largest payload.
 const MESSAGE_BYTES_MAX: usize = 1 << 30;
+/// The size of the buffer that small messages share.
+pub(super) const BUFFER_BYTES: usize = 4 << 10;
+/// A read has at least this much space, so that it gets a small message whole.
+const READ_BYTES_MIN: usize = 1 << 10;
 /// The buffer grows by at most this much at a time, so that an announced length alone takes no memory.
 const READ_STEP: usize = 1 << 20;
 /// Messages that wait together are written together, up to this size.
@@ -165,31 +169,41 @@ impl Kind {
     }
 }
 
-/// The payload of a message, in parts that are sent one after the other.
+/// The payload of a message. Its two parts are sent one after the other, and arrive as one.
 #[derive(Clone, Debug, Default)]
-pub struct Payload(pub Vec<Bytes>);
+pub struct Payload {
+    /// A few bytes that were written for this message.
+    pub head: Vec<u8>,
+    /// Bytes that can be large, and are shared with their source.
+    pub body: Bytes,
+}
 
 impl Payload {
     /// Returns the number of bytes.
     pub fn len(&self) -> usize {
-        self.0.iter().map(Bytes::len).sum()
+        self.head.len() + self.body.len()
     }
 
     /// Returns whether there are no bytes.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
+
+    fn parts(&self) -> [&[u8]; 2] {
+        [&self.head, &self.body]
+    }
 }
 
 impl From<Vec<u8>> for Payload {
     fn from(bytes: Vec<u8>) -> Self {
-        Self(vec![bytes.into()])
+        Bytes::from(bytes).into()
     }
 }
 
 impl From<Bytes> for Payload {
-    fn from(bytes: Bytes) -> Self {
-        Self(vec![bytes])
+    fn from(body: Bytes) -> Self {
+        let head = Vec::new();
+        Self { head, body }
     }
 }
 
@@ -246,9 +260,9 @@ impl<R: AsyncRead + Unpin> Reader<R> {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
         let mut message = self.buffer.split_to(length).freeze();
-        if self.buffer.is_empty() {
-            // The payload keeps the memory of the buffer.
-            self.buffer = BytesMut::new();
+        if length > BUFFER_BYTES {
+            // An idle connection must not keep the memory of a large message.
+            self.buffer = BytesMut::from(&self.buffer[..]);
         }
         Ok(Some(Incoming {
             call: message.get_u64(),
@@ -261,7 +275,10 @@ impl<R: AsyncRead + Unpin> Reader<R> {
     async fn fill(&mut self, length: usize) -> io::Result<bool> {
         while self.buffer.len() < length {
             let missing = length - self.buffer.len();
-            self.buffer.reserve(missing.clamp(4096, READ_STEP));
+            let free = self.buffer.capacity() - self.buffer.len();
+            if free < missing.max(READ_BYTES_MIN) {
+                self.buffer.reserve(missing.clamp(BUFFER_BYTES, READ_STEP));
+            }
             if self.from.read_buf(&mut self.buffer).await? == 0 {
                 let is_between = self.buffer.is_empty();
                 return if is_between {
@@ -286,7 +303,7 @@ pub(super) async fn write(
     buffer.extend_from_slice(&length.to_be_bytes());
     buffer.extend_from_slice(&message.call.to_be_bytes());
     buffer.push(message.kind);
-    for part in &message.payload.0 {
+    for part in message.payload.parts() {
         if buffer.len() + part.len() > WRITE_BYTES {
             flush(to, buffer).await?;
         }
@@ -322,9 +339,8 @@ pub fn json(value: &impl Serialize) -> Result<Payload, String> {
 pub fn with_head(head: &impl Serialize, body: Bytes) -> Result<Payload, String> {
     let json = serde_json::to_vec(head).map_err(|error| error.to_string())?;
     let length = u32::try_from(json.len()).map_err(|error| error.to_string())?;
-    let mut bytes = length.to_be_bytes().to_vec();
-    bytes.extend_from_slice(&json);
-    Ok(Payload(vec![bytes.into(), body]))
+    let head = [&length.to_be_bytes()[..], &json].concat();
+    Ok(Payload { head, body })
 }
 
 /// Splits a payload of [`with_head`].
@@ -338,4 +354,37 @@ pub fn split_head<T: DeserializeOwned>(mut payload: Bytes) -> Result<(T, Bytes),
     let head = payload.split_to(length);
     let head = serde_json::from_slice(&head).map_err(|error| error.to_string())?;
     Ok((head, payload))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn messages_of_mixed_sizes_stay_whole_and_a_large_one_leaves_no_large_buffer() {
+        let sizes = [0, 100, 3_000, 3_000, BUFFER_BYTES, 1, 3 << 20, 100];
+        let (mut stream, mut buffer) = (Vec::new(), Vec::new());
+        for (kind, size) in (0..).zip(sizes) {
+            let payload = vec![kind; size].into();
+            let message = Outgoing {
+                call: 1,
+                kind,
+                payload,
+            };
+            write(&mut stream, &mut buffer, &message).await.unwrap();
+        }
+        flush(&mut stream, &mut buffer).await.unwrap();
+
+        let mut reader = Reader::new(stream.as_slice());
+        let mut received = Vec::new();
+        while let Some(message) = reader.next().await.unwrap() {
+            received.push(message);
+        }
+        let lengths: Vec<_> = received.iter().map(|m| m.payload.len()).collect();
+        assert_eq!(lengths, sizes);
+        for message in received {
+            assert!(message.payload.iter().all(|byte| *byte == message.kind));
+        }
+        assert!(!reader.buffer.try_reclaim(2 * BUFFER_BYTES));
+    }
 }

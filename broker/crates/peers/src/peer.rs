@@ -292,7 +292,7 @@ impl Peer {
                         connection,
                         cluster,
                         release,
-                    } if *cluster == self.identity.cluster()
+                    } if self.identity.has_cluster(cluster.as_ref())
                         && self.identity.levels.allows_release(*release)
                         && (has_waited || !connection.has_ended()) =>
                     {

@@ -80,7 +80,7 @@ impl Encoding {
     ) -> Result<Payload, String> {
         match self {
             Self::Json => json(&Flat { first, second }),
-            Self::Compact | Self::Pushed => Ok(compact(&(first, second))?.into()),
+            Self::Compact | Self::Pushed => compact(&(first, second), Bytes::new()),
         }
     }
 
@@ -136,7 +136,7 @@ impl Encoding {
     ) -> Result<Payload, String> {
         match self {
             Self::Json => with_head(&Flat { first, second }, units),
-            Self::Compact | Self::Pushed => Ok(Payload(vec![compact(&(first, second))?, units])),
+            Self::Compact | Self::Pushed => compact(&(first, second), units),
         }
     }
 
@@ -157,11 +157,12 @@ impl Encoding {
     }
 }
 
-fn compact(value: &impl Serialize) -> Result<Bytes, String> {
+fn compact(head: &impl Serialize, body: Bytes) -> Result<Payload, String> {
     /// Enough for most messages.
     const CAPACITY: usize = 128;
-    let bytes = postcard::to_extend(value, Vec::with_capacity(CAPACITY));
-    bytes.map(Bytes::from).map_err(|error| error.to_string())
+    let head = postcard::to_extend(head, Vec::with_capacity(CAPACITY));
+    let head = head.map_err(|error| error.to_string())?;
+    Ok(Payload { head, body })
 }
 
 #[cfg(test)]
@@ -186,7 +187,8 @@ mod tests {
     const TOPIC: TopicId = TopicId::from_bytes([9; 16]);
 
     fn bytes_of(payload: Result<Payload, String>) -> Bytes {
-        payload.unwrap().0.concat().into()
+        let Payload { head, body } = payload.unwrap();
+        [&head[..], &body].concat().into()
     }
 
     fn assert_has_fields(written: &[u8], old: &str) {

@@ -36,7 +36,7 @@ async fn a_command_above_the_level_is_refused_by_the_proposing_node_and_by_the_l
     for command in [declare(), raise] {
         let sent = serde_json::to_vec(&command).unwrap();
         let response = metadata.handle_proposal(sent.into()).await.unwrap();
-        let of_leader = String::from_utf8(response.0.concat()).unwrap();
+        let of_leader = String::from_utf8(response.body.into()).unwrap();
         let here = metadata.propose(command).await.unwrap_err().to_string();
         for why in [here, of_leader] {
             assert!(why.contains("chronosctl cluster finish-upgrade"), "{why}");

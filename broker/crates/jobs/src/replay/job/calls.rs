@@ -176,7 +176,8 @@ mod tests {
             next: 9,
             is_over: true,
         };
-        let bytes = encode(&response, &sent).unwrap().0.concat();
+        let Payload { head, body } = encode(&response, &sent).unwrap();
+        let bytes = [&head[..], &body].concat();
         let (head, records) = decode::<Response>(bytes.clone().into()).unwrap();
         assert_eq!(head, response);
         let content = |r: &Replayed| (r.offset, r.timestamp, r.record.clone());

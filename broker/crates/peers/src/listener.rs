@@ -28,8 +28,12 @@ const HANDSHAKES_MAX: usize = 64;
 
 /// Responses that wait to be written.
 const QUEUE_LEN: usize = 1024;
-/// The bytes of the responses that wait to be written. On a slow link, the responses to all other calls wait behind them.
-const QUEUED_BYTES_MAX: usize = 1 << 20;
+/// A response of up to this size counts as small.
+const SMALL_BYTES_MAX: usize = 16 << 10;
+/// The bytes of small responses that wait to be written. On a slow link, all later responses wait behind them.
+const QUEUED_SMALL_BYTES_MAX: usize = 256 << 10;
+/// The bytes of large responses that wait to be written.
+const QUEUED_LARGE_BYTES_MAX: usize = 1 << 20;
 
 /// The node that calls.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,8 +48,7 @@ pub struct Caller {
 #[derive(Debug)]
 pub struct Responder {
     call: u64,
-    queue: mpsc::Sender<Queued<Outgoing>>,
-    budget: MemoryBudget,
+    queue: ResponseQueue,
 }
 
 impl Responder {
@@ -56,23 +59,50 @@ impl Responder {
             kind: PARTIAL,
             payload,
         };
-        let queued = self.enqueue(response).await;
+        let queued = self.queue.push(response).await;
         queued.ok_or_else(|| "the connection has ended".to_owned())
     }
+}
 
-    /// Waits while the connection is behind; all calls take turns then. Returns `None` if it has ended.
-    async fn enqueue(&self, message: Outgoing) -> Option<()> {
+/// The responses of a connection that wait to be written.
+///
+/// Calls take turns while the connection is behind. Small responses have their own budget, and so their own turns: a quiet partition would
+/// otherwise wait for a large response of each busy one.
+#[derive(Clone, Debug)]
+struct ResponseQueue {
+    sender: mpsc::Sender<Queued<Outgoing>>,
+    small: MemoryBudget,
+    large: MemoryBudget,
+}
+
+impl ResponseQueue {
+    fn new(sender: mpsc::Sender<Queued<Outgoing>>) -> Self {
+        Self {
+            sender,
+            small: MemoryBudget::new(QUEUED_SMALL_BYTES_MAX),
+            large: MemoryBudget::new(QUEUED_LARGE_BYTES_MAX),
+        }
+    }
+
+    /// Waits for space, and adds a response. Returns `None` if the connection has ended.
+    async fn push(&self, message: Outgoing) -> Option<()> {
+        let bytes = message.payload.len();
+        let budget = if bytes <= SMALL_BYTES_MAX {
+            &self.small
+        } else {
+            &self.large
+        };
         // A message that was queued while the connection ended can keep its part of the budget.
         let reserved = tokio::select! {
             biased;
-            reserved = self.budget.reserve(message.payload.len()) => reserved,
-            () = self.queue.closed() => return None,
+            reserved = budget.reserve(bytes) => reserved,
+            () = self.sender.closed() => return None,
         };
         let queued = Queued {
             message,
             _reserved: reserved,
         };
-        self.queue.send(queued).await.ok()
+        self.sender.send(queued).await.ok()
     }
 }
 
@@ -175,8 +205,8 @@ async fn serve_connection<H: Handler>(
     identity: &Arc<Identity>,
     handler: &Arc<H>,
 ) {
-    let (responses, queue) = mpsc::channel(QUEUE_LEN);
-    let budget = MemoryBudget::new(QUEUED_BYTES_MAX);
+    let (sender, receiver) = mpsc::channel(QUEUE_LEN);
+    let queue = ResponseQueue::new(sender);
     let read = async {
         while let Ok(Some(message)) = reader.next().await {
             // The cluster may have raised its level since the handshake. The next handshake names the reason.
@@ -196,21 +226,20 @@ async fn serve_connection<H: Handler>(
             let handler = Arc::clone(handler);
             let responder = Responder {
                 call: message.call,
-                queue: responses.clone(),
-                budget: budget.clone(),
+                queue: queue.clone(),
             };
             tokio::spawn(async move {
                 let response = respond(&*handler, caller, message, &responder).await;
                 if has_response {
                     // The connection may have ended.
-                    responder.enqueue(response).await;
+                    responder.queue.push(response).await;
                 }
             });
         }
     };
     tokio::select! {
         () = read => {}
-        _ended = write_messages(writer, queue) => {}
+        _ended = write_messages(writer, receiver) => {}
     }
 }
 
@@ -236,5 +265,37 @@ async fn respond(
         call: message.call,
         kind,
         payload,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::pin::pin;
+
+    use futures::poll;
+
+    use super::*;
+
+    fn response(bytes: usize) -> Outgoing {
+        Outgoing {
+            call: 1,
+            kind: DONE,
+            payload: vec![0; bytes].into(),
+        }
+    }
+
+    #[tokio::test]
+    async fn a_small_response_passes_large_ones_that_wait_for_space() {
+        let (sender, mut receiver) = mpsc::channel(QUEUE_LEN);
+        let queue = ResponseQueue::new(sender);
+        queue.push(response(QUEUED_LARGE_BYTES_MAX)).await.unwrap();
+        let mut large = pin!(queue.push(response(SMALL_BYTES_MAX + 1)));
+        assert!(poll!(&mut large).is_pending());
+
+        let small = pin!(queue.push(response(SMALL_BYTES_MAX)));
+        assert!(poll!(small).is_ready());
+
+        drop(receiver.recv().await);
+        assert!(poll!(large).is_ready());
     }
 }

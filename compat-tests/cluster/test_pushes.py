@@ -75,3 +75,20 @@ def test_a_follower_catches_up_with_a_producer_that_sends_more_than_one_fetch_in
     wait_until("the follower is in sync", has_caught_up, IN_SYNC_S)
     assert p.flush(IN_SYNC_S) == 0
     assert set(errors) == {None}
+
+
+@pytest.mark.long(target="test-cluster")
+@pytest.mark.alone
+@pytest.mark.cluster(["replica.lag.time.max.ms=2000"], speed=Speed(round_trip_ms=200))
+def test_followers_stay_in_sync_when_a_record_ends_an_idle_time(cluster: Cluster) -> None:
+    partitions = 20
+    create_topic(cluster.bootstrap, "t", partitions)
+    cluster.in_sync()
+    marks = {node: len(node.log()) for node in cluster.nodes}
+    p = producer(cluster.bootstrap)
+    # A leader looks for lagging followers once a second, and each record lacks its acks for a fifth of that time.
+    for number in range(3 * partitions):
+        p.produce("t", b"v", partition=number % partitions)
+        time.sleep(0.25)
+    assert p.flush(IN_SYNC_S) == 0
+    assert [line for node, mark in marks.items() for line in node.log_since(mark, "replica left the ISR")] == []

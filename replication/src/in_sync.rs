@@ -144,6 +144,16 @@ impl InSyncReplicas {
         progress.fetch_number = fetch.number;
     }
 
+    /// Notes that a fetch has waited until now at `end`, which was the log end. A replica that has acked this end has lacked
+    /// nothing so far, so the idle time does not count as lag.
+    pub fn waited_at_end(&mut self, node: NodeId, end: Offset, now: Millis) {
+        if let Some(progress) = self.progress.get_mut(&node)
+            && progress.acked_end >= end
+        {
+            progress.caught_up_at = Some(now);
+        }
+    }
+
     /// Returns the end that a replica has acked, if the leader may push in response to this fetch: the replica is in sync, and has not fetched since.
     pub fn takes_pushes(&self, fetch: &FetchRequest) -> Option<Offset> {
         let is_in_sync = self.partition.isr.contains(&fetch.node)

@@ -169,6 +169,19 @@ fn a_follower_that_is_one_fetch_behind_stays_in_sync() {
     }
 }
 
+#[test]
+fn the_idle_time_before_an_append_is_no_lag() {
+    let mut replicas = leader(&[1, 2, 3], 1);
+    replicas.fetched(&fetch_of(2, 100), 100, 0);
+    replicas.fetched(&fetch_of(3, 90), 100, 0);
+    let appended_at = 2 * LAG_MS_MAX;
+    replicas.waited_at_end(2, 100, appended_at);
+    replicas.waited_at_end(3, 100, appended_at);
+    let isr_at = |now| members(replicas.clone().propose(&nodes(3, &[]), LOG, now));
+    assert_eq!(isr_at(appended_at + LAG_MS_MAX), [1, 2]);
+    assert_eq!(isr_at(appended_at + LAG_MS_MAX + 1), [1]);
+}
+
 /// Each sync takes as long as three fetches.
 #[test]
 fn a_follower_with_slow_syncs_stays_in_sync() {

@@ -174,6 +174,12 @@ impl LedPartition {
         self.state().replicas.takes_pushes(request)
     }
 
+    /// See [`InSyncReplicas::waited_at_end`].
+    pub(super) fn waited_at_end(&self, node: i32, end: Offset) {
+        let now = millis(self.started);
+        self.state().replicas.waited_at_end(node, end.0, now);
+    }
+
     /// Returns the most bytes of the response to a replica that is neither in sync nor throttled.
     pub(super) fn catch_up_bytes(&self, request: &FetchRequest) -> usize {
         let round = Round {

@@ -102,7 +102,11 @@ impl<'a> OpenFetch<'a> {
     /// Returns the next response. Waits until there is something that the replica does not know.
     pub(super) async fn next(&mut self) -> Result<(Fetched, Position), FetchRefusal> {
         let fetched = if self.outcome == FetchOutcome::Append && self.options.bytes_max > 0 {
+            let is_at_end = self.offset() >= self.led.partition.offsets().log_end;
             self.wait_for_news().await;
+            if is_at_end {
+                self.led.waited_at_end(self.request.node, self.offset());
+            }
             self.read()?
         } else {
             self.without_units(self.outcome)

@@ -43,7 +43,7 @@ async fn search(member: &ClusterMember, metadata: &Metadata) {
     let searches = stored.iter().map(|(raft_id, node, stored)| async move {
         let found = address_among(own, seeds, *node).filter(|found| *found != stored.as_str())?;
         // While the node answers at its stored address, the seed may run a copy of its folder.
-        let at_stored = ask(member, stored, "").await;
+        let at_stored = ask(&member.peers, stored, "", member.config.timeouts.session).await;
         let has_moved = !at_stored.is_ok_and(|status| is_member(own, &status, *node));
         has_moved.then(|| (*raft_id, found.to_owned()))
     });

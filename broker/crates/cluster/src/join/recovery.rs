@@ -15,7 +15,7 @@ use storage::{data_dir::DataDir, disk::RealDisk, log};
 
 use super::{
     awaited_nodes::AwaitedNodes, member_file::MemberFile, names::addresses_of, other_members,
-    seeds::ask_at,
+    seeds::ask,
 };
 
 /// The state of the cluster's partitions on the surviving node.
@@ -104,7 +104,11 @@ impl Recovery {
             .map(|(address, _)| address)
             .chain(seeds.into_iter().flatten());
         let addresses: BTreeSet<String> = addresses.collect();
-        let answers = join_all(addresses.iter().map(|address| ask_at(&peers, address, ""))).await;
+        let timeout = peers.timeouts().session;
+        let calls = addresses
+            .iter()
+            .map(|address| ask(&peers, address, "", timeout));
+        let answers = join_all(calls).await;
         for (address, answer) in addresses.iter().zip(answers) {
             match answer {
                 Ok(other) if other.cluster.is_some() => bail!(

@@ -1,6 +1,6 @@
 //! Asks the seeds for their state. A seed can be a name with several addresses: of one node, or of several.
 
-use std::{cmp::Reverse, collections::BTreeSet};
+use std::{cmp::Reverse, collections::BTreeSet, time::Duration};
 
 use futures::future::join_all;
 use peers::{CallError, Kind, Peers, Purpose};
@@ -13,35 +13,34 @@ use crate::member::ClusterMember;
 
 /// Asks the node at an address for its state.
 pub(super) async fn ask(
-    member: &ClusterMember,
-    address: &str,
-    refusal: &str,
-) -> Result<Status, CallError> {
-    ask_at(&member.peers, address, refusal).await
-}
-
-/// Does the work of [`ask`], also for a node that does not run.
-pub(super) async fn ask_at(
     peers: &Peers,
     address: &str,
     refusal: &str,
+    timeout: Duration,
 ) -> Result<Status, CallError> {
     let peer = peers.any_at(address, Purpose::Control);
     let refusal = refusal.as_bytes().to_vec();
-    let answer = peer
-        .call(Kind::Status, refusal, peers.timeouts().session)
-        .await?;
+    let answer = peer.call(Kind::Status, refusal, timeout).await?;
     serde_json::from_slice(&answer).map_err(|error| CallError::Failed(error.to_string()))
 }
 
 /// Asks all addresses of all seeds at the same time. A node whose start is refused sends the `refusal`, so that they can report it.
 pub(super) async fn ask_seeds(member: &ClusterMember, refusal: &str) -> Vec<SeedAnswer> {
+    ask_seeds_within(member, refusal, member.config.timeouts.session).await
+}
+
+/// Works like [`ask_seeds`], and waits up to `timeout` for each address.
+pub(super) async fn ask_seeds_within(
+    member: &ClusterMember,
+    refusal: &str,
+    timeout: Duration,
+) -> Vec<SeedAnswer> {
     let seeds = member.config.seeds.iter().map(|seed| async move {
         let addresses = addresses_of(seed).await.into_iter();
         let answers = addresses.map(|address| async move {
             SeedAnswer {
                 seed: seed.clone(),
-                status: ask(member, &address, refusal).await,
+                status: ask(&member.peers, &address, refusal, timeout).await,
                 address,
             }
         });

@@ -3,7 +3,7 @@
 use metadata::Image;
 use peers::CallError;
 
-use super::{bootstrap::SeedAnswer, seeds::ask_seeds};
+use super::{bootstrap::SeedAnswer, seeds::ask_seeds_within};
 use crate::{layout::REPLICAS, member::ClusterMember};
 
 /// A node that does not take part in the cluster.
@@ -18,7 +18,7 @@ pub struct UnjoinedNode {
 impl ClusterMember {
     /// Returns the seeds that wait or are refused, and the nodes whose start was refused.
     pub async fn unjoined_nodes(&self, image: &Image) -> Vec<UnjoinedNode> {
-        let seeds = ask_seeds(self, "").await;
+        let seeds = ask_seeds_within(self, "", self.health_timeout()).await;
         let count = seeds.len();
         let seeds = seeds
             .into_iter()

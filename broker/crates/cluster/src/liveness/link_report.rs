@@ -12,6 +12,9 @@ use tokio::time::{Instant, sleep, timeout};
 use super::impairment::Impairment;
 use crate::member::{ClusterMember, RETRY_AFTER};
 
+/// `chronosctl` gives up a call after ten seconds, whatever the session timeout is.
+const HEALTH_TIMEOUT_MAX: Duration = Duration::from_secs(6);
+
 /// The links of a node to the others, and its disk. A node of level 1 reports nothing.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -33,6 +36,11 @@ pub struct LinkReport {
 }
 
 impl ClusterMember {
+    /// Returns how long a health check waits for another node.
+    pub(crate) fn health_timeout(&self) -> Duration {
+        self.config.timeouts.session.min(HEALTH_TIMEOUT_MAX)
+    }
+
     /// Returns the state of the links to the other nodes.
     pub fn link_report(&self) -> LinkReport {
         let Ok(state) = self.state() else {
@@ -62,7 +70,7 @@ impl ClusterMember {
     }
 
     /// Returns the voters that are alive, but do not confirm the controller's entries or heartbeats. They do not count for a majority.
-    /// Waits for them up to the session timeout. Returns none if the controller does not respond.
+    /// Waits for them up to the timeout of a health check. Returns none if the controller does not respond.
     pub async fn lagging_voters(&self, image: &Image) -> BTreeSet<i32> {
         let session = self.config.timeouts.session;
         let mut lagging = BTreeSet::new();
@@ -79,7 +87,7 @@ impl ClusterMember {
             }
             lagging.clear();
         };
-        let _ = timeout(session, poll).await;
+        let _ = timeout(self.health_timeout(), poll).await;
         lagging
     }
 }

@@ -78,7 +78,7 @@ pub(super) async fn replicate(
     let response = client.replicate_topics(request.clone()).await;
     let begun = response.map_err(grpc::to_error)?.into_inner().reassignments;
     if begun.is_empty() {
-        output::note(format, "each topic has as many replicas as it can have");
+        output::note(format, "each topic has as many replicas as it can have now");
     }
     follow(client, format, &begun, wait).await?;
     report(format, begun, wait)?;

@@ -74,7 +74,7 @@ pub(super) fn throttled(image: &Image, reports: &Reports) -> impl Iterator<Item 
     bytes.into_iter().filter_map(|((node, rate), bytes)| {
         let seconds = bytes / rate.max(1);
         let why = format!(
-            "a throttle of {rate} bytes per second keeps its replicas out of sync for up to {} minutes; run chronosctl cluster throttle off, or kafka-reassign-partitions --verify if that tool has set it",
+            "a throttle of {rate} bytes per second keeps its replicas out of sync for about {} minutes, and longer while producers write; run chronosctl cluster throttle off, or kafka-reassign-partitions --verify if that tool has set it",
             seconds / 60
         );
         (seconds > REFILL_S_MAX).then(|| Problem { node: Some(node), ..problem(Reason::RefillThrottled, "", why) })

@@ -87,7 +87,7 @@ pub enum NotServing {
     NoAnswers,
     /// Voters answer, but their own calls do not arrive.
     #[error(
-        "other nodes cannot call this one; open the port of cluster.listen in the firewall, and check cluster.advertised"
+        "other nodes cannot call this one, or it was paused; if this lasts, open the port of cluster.listen in the firewall, and check cluster.advertised"
     )]
     NotCallable,
     /// The node can neither commit records nor store the metadata that names other leaders.

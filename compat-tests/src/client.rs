@@ -1,13 +1,13 @@
 //! Sets up the `rdkafka` crate for tests: producers, and readers of whole partitions.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
 use rdkafka::{
     ClientConfig, Message, Offset, TopicPartitionList,
     admin::{AdminClient, AdminOptions, NewTopic, TopicReplication},
-    consumer::{BaseConsumer, Consumer},
-    error::KafkaError,
+    consumer::{BaseConsumer, CommitMode, Consumer},
+    error::{KafkaError, RDKafkaErrorCode},
     message::{Header, Headers, OwnedHeaders},
     producer::{BaseProducer, BaseRecord, FutureProducer, FutureRecord, Producer},
 };
@@ -158,6 +158,26 @@ pub fn read_all(brokers: &str, topic: &str, patience: Duration) -> anyhow::Resul
             Some(Ok(message)) => found.push(to_found(&message)),
         }
     }
+}
+
+/// Commits offsets for a group without members. Waits while the coordinator is loading: librdkafka returns that error to its caller.
+#[expect(
+    clippy::disallowed_methods,
+    reason = "the commit blocks its thread, too"
+)]
+pub fn commit(bootstrap: &str, group: &str, offsets: &TopicPartitionList) -> anyhow::Result<()> {
+    let consumer: BaseConsumer = ClientConfig::new()
+        .set("bootstrap.servers", bootstrap)
+        .set("group.id", group)
+        .create()?;
+    let until = Instant::now() + Duration::from_secs(10);
+    while let Err(error) = consumer.commit(offsets, CommitMode::Sync) {
+        let is_loading =
+            error.rdkafka_error_code() == Some(RDKafkaErrorCode::CoordinatorLoadInProgress);
+        anyhow::ensure!(is_loading && Instant::now() < until, error);
+        std::thread::sleep(Duration::from_millis(20));
+    }
+    Ok(())
 }
 
 /// Returns the parts of a record that tests check.

@@ -14,12 +14,9 @@ use compat_tests::{client, cluster::Broker, tool};
 use rdkafka::{
     ClientConfig, Offset, TopicPartitionList,
     admin::{AdminClient, AdminOptions, NewTopic, TopicReplication},
-    consumer::{BaseConsumer, CommitMode, Consumer},
-    error::RDKafkaErrorCode,
     producer::FutureRecord,
 };
 use serde_json::{Value, json};
-use tokio::time::Instant;
 
 const TOPIC: &str = "orders";
 const GROUP: &str = "billing";
@@ -54,21 +51,7 @@ async fn node() -> anyhow::Result<Broker> {
         }
         committed.add_partition_offset(TOPIC, partition, Offset::Offset(offset))?;
     }
-    let consumer: BaseConsumer = ClientConfig::new()
-        .set("bootstrap.servers", &broker.kafka)
-        .set("group.id", GROUP)
-        .create()?;
-    // While the coordinator is loading, a client that commits without joining gets an error. Not all clients retry by
-    // themselves.
-    let until = Instant::now() + Duration::from_secs(10);
-    while let Err(error) = consumer.commit(&committed, CommitMode::Sync) {
-        let loads = Some(RDKafkaErrorCode::CoordinatorLoadInProgress);
-        anyhow::ensure!(
-            error.rdkafka_error_code() == loads && Instant::now() < until,
-            error
-        );
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    client::commit(&broker.kafka, GROUP, &committed)?;
     Ok(broker)
 }
 

@@ -9,10 +9,7 @@ use std::{
 };
 
 use compat_tests::{client, cluster::Broker, ctl, tool};
-use rdkafka::{
-    ClientConfig, TopicPartitionList,
-    consumer::{BaseConsumer, CommitMode, Consumer},
-};
+use rdkafka::TopicPartitionList;
 
 /// All labels that metrics may have. A new one needs a decision about its number of values.
 const LABELS: [&str; 11] = [
@@ -36,15 +33,11 @@ const SERIES_MAX: usize = 5_000;
 
 /// Commits offsets for a group without members.
 fn commit(broker: &Broker, group: &str, offsets: &[(&str, i64)]) -> anyhow::Result<()> {
-    let consumer: BaseConsumer = ClientConfig::new()
-        .set("bootstrap.servers", &broker.kafka)
-        .set("group.id", group)
-        .create()?;
     let mut list = TopicPartitionList::new();
     for (topic, offset) in offsets {
         list.add_partition_offset(topic, 0, rdkafka::Offset::Offset(*offset))?;
     }
-    Ok(consumer.commit(&list, CommitMode::Sync)?)
+    client::commit(&broker.kafka, group, &list)
 }
 
 /// Reads the page with Prometheus' own Python parser after records were sent to 300 topics.

@@ -1,6 +1,6 @@
 //! Sets up the `rdkafka` crate for tests: producers, and readers of whole partitions.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context, bail};
 use rdkafka::{
@@ -161,23 +161,22 @@ pub fn read_all(brokers: &str, topic: &str, patience: Duration) -> anyhow::Resul
 }
 
 /// Commits offsets for a group without members. Waits while the coordinator is loading: librdkafka returns that error to its caller.
-#[expect(
-    clippy::disallowed_methods,
-    reason = "the commit blocks its thread, too"
-)]
-pub fn commit(bootstrap: &str, group: &str, offsets: &TopicPartitionList) -> anyhow::Result<()> {
+pub async fn commit(
+    bootstrap: &str,
+    group: &str,
+    offsets: &TopicPartitionList,
+) -> anyhow::Result<()> {
     let consumer: BaseConsumer = ClientConfig::new()
         .set("bootstrap.servers", bootstrap)
         .set("group.id", group)
         .create()?;
-    let until = Instant::now() + Duration::from_secs(10);
-    while let Err(error) = consumer.commit(offsets, CommitMode::Sync) {
-        let is_loading =
-            error.rdkafka_error_code() == Some(RDKafkaErrorCode::CoordinatorLoadInProgress);
-        anyhow::ensure!(is_loading && Instant::now() < until, error);
-        std::thread::sleep(Duration::from_millis(20));
-    }
-    Ok(())
+    let loading = Some(RDKafkaErrorCode::CoordinatorLoadInProgress);
+    let commit_if_loaded = || match consumer.commit(offsets, CommitMode::Sync) {
+        Err(error) if error.rdkafka_error_code() == loading => Err(error.into()),
+        committed => Ok(committed),
+    };
+    let committed = crate::tool::eventually(Duration::from_secs(10), commit_if_loaded).await?;
+    Ok(committed?)
 }
 
 /// Returns the parts of a record that tests check.

@@ -51,7 +51,7 @@ async fn node() -> anyhow::Result<Broker> {
         }
         committed.add_partition_offset(TOPIC, partition, Offset::Offset(offset))?;
     }
-    client::commit(&broker.kafka, GROUP, &committed)?;
+    client::commit(&broker.kafka, GROUP, &committed).await?;
     Ok(broker)
 }
 

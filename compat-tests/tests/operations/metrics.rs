@@ -32,12 +32,12 @@ const LAGS_MAX: usize = 501;
 const SERIES_MAX: usize = 5_000;
 
 /// Commits offsets for a group without members.
-fn commit(broker: &Broker, group: &str, offsets: &[(&str, i64)]) -> anyhow::Result<()> {
+async fn commit(broker: &Broker, group: &str, offsets: &[(&str, i64)]) -> anyhow::Result<()> {
     let mut list = TopicPartitionList::new();
     for (topic, offset) in offsets {
         list.add_partition_offset(topic, 0, rdkafka::Offset::Offset(*offset))?;
     }
-    client::commit(&broker.kafka, group, &list)
+    client::commit(&broker.kafka, group, &list).await
 }
 
 /// Reads the page with Prometheus' own Python parser after records were sent to 300 topics.
@@ -62,7 +62,7 @@ async fn the_page_parses_and_has_no_unbounded_labels() {
     let names: Vec<String> = (0..300).map(|i| format!("topic-{i}")).collect();
     let offsets: Vec<(&str, i64)> = names.iter().map(|name| (name.as_str(), 0)).collect();
     for group in ["a", "b", "c"] {
-        commit(&broker, group, &offsets).unwrap();
+        commit(&broker, group, &offsets).await.unwrap();
     }
     let (status, page) = tool::http_get(&broker.http, "/metrics").unwrap();
     assert_eq!(status, 200);
@@ -163,7 +163,7 @@ async fn groups_are_counted_with_their_lag() {
             .await
             .unwrap();
     }
-    commit(&broker, "g", &[("t", 2)]).unwrap();
+    commit(&broker, "g", &[("t", 2)]).await.unwrap();
     let page = |broker: &Broker| tool::http_get(&broker.http, "/metrics").unwrap().1;
     let scraped = page(&broker);
     for line in [
@@ -227,7 +227,7 @@ async fn all_metrics_of_the_alerts_and_the_dashboard_exist() {
     let producer = client::producer(&broker.kafka, Duration::from_secs(10)).unwrap();
     let later = tool::now_ms() + 3_600_000;
     client::send_held(&producer, "t", "x", later).await.unwrap();
-    commit(&broker, "g", &[("t", 0)]).unwrap();
+    commit(&broker, "g", &[("t", 0)]).await.unwrap();
     // The job runs for a while, so that its metrics exist.
     for value in ["1", "2", "3", "4", "5", "6", "7", "8"] {
         ctl::rows(&broker, &["produce", "t", "-v", value]).unwrap();

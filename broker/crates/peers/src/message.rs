@@ -363,7 +363,8 @@ mod tests {
     #[tokio::test]
     async fn messages_of_mixed_sizes_stay_whole_and_a_large_one_leaves_no_large_buffer() {
         let sizes = [0, 100, 3_000, 3_000, BUFFER_BYTES, 1, 3 << 20, 100];
-        let (mut stream, mut buffer) = (Vec::new(), Vec::new());
+        let mut stream = Vec::new();
+        let mut buffer = Vec::new();
         for (kind, size) in (0..).zip(sizes) {
             let payload = vec![kind; size].into();
             let message = Outgoing {

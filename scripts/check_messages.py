@@ -14,7 +14,7 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
 PAGES = ["docs/troubleshooting.md", "docs/operating/operations.md"]
-CRATES = ["common", "storage", "scheduler", "recurrence", "security", "kafka-compat", "admin", "broker"]
+CRATES = ["libs", "storage", "scheduler", "kafka-compat", "admin", "broker"]
 PROGRAMS = {"chown", "chronosctl", "chronosdb", "journalctl", "kafka-configs", "kill", "ls", "ss", "systemctl"}
 # Messages of the operating system, of systemd, of RocksDB and of librdkafka.
 FOREIGN = [

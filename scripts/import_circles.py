@@ -14,7 +14,7 @@ from collections import defaultdict
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
-MANIFESTS = sorted([*ROOT.glob("*/Cargo.toml"), *ROOT.glob("broker/crates/*/Cargo.toml")])
+MANIFESTS = sorted([*ROOT.glob("*/Cargo.toml"), *ROOT.glob("libs/*/Cargo.toml"), *ROOT.glob("*/crates/*/Cargo.toml")])
 CRATES = [str(manifest.parent.relative_to(ROOT)) for manifest in MANIFESTS]
 COMMENT = re.compile(r"//[^\n]*|/\*.*?\*/", re.DOTALL)
 TEXT = re.compile(r'b?r(#*)".*?"\1|b?"(?:\\.|[^"\\])*"', re.DOTALL)

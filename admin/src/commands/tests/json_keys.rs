@@ -128,13 +128,13 @@ broker/src/cli/backup.rs: generation first_point last_point complete_points part
 broker/src/cli/wal/dump.rs: segment position kind base_offset last_offset bytes records codec leader_epoch producer_id producer_epoch base_sequence max_timestamp entries?
 broker/src/cli/wal/dump.rs: offset due? action? timestamp? key? value? headers? key_base64? value_base64?
 broker/src/cli/wal/verify.rs: partition ok segments frames held_records bytes next_offset damage
-output/src/dead_letter.rs: group source_topic source_partition source_offset tries reason
-output/src/record.rs: key value headers key_base64? value_base64? headers_base64?
-output/src/timer_line.rs: schedule_key? due? deadline? repeat? zone? delivered? paused? ended? set_aside? ..content created? topic_id partition_count partition schedule_id
+libs/output/src/dead_letter.rs: group source_topic source_partition source_offset tries reason
+libs/output/src/record.rs: key value headers key_base64? value_base64? headers_base64?
+libs/output/src/timer_line.rs: schedule_key? due? deadline? repeat? zone? delivered? paused? ended? set_aside? ..content created? topic_id partition_count partition schedule_id
 ";
 
 /// The folders with the output of `chronosctl` and `chronosdb`.
-const FOLDERS: [&str; 3] = ["admin/src", "broker/src/cli", "output/src"];
+const FOLDERS: [&str; 3] = ["admin/src", "broker/src/cli", "libs/output/src"];
 
 /// Adds a line for each struct of a folder's sources: its file and its keys.
 fn collect(root: &Path, folder: &str, found: &mut Vec<String>) {

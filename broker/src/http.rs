@@ -15,6 +15,7 @@ use axum::{
     response::{IntoResponse, Response},
     routing::{get, post},
 };
+use common::units::TimestampMs;
 use data_plane::{
     Broker,
     auth::{
@@ -29,7 +30,6 @@ use jobs::forward::JobStatus;
 use partition::Partition;
 use security::acl::{Operation, Resource};
 use serde_json::json;
-use storage::units::TimestampMs;
 use telemetry::{Census, ForwardFacts, ForwardJobFacts, LogFacts, NodeFacts};
 use tokio::{net::TcpListener, task::JoinSet, time::timeout};
 use tokio_util::sync::CancellationToken;

@@ -5,11 +5,12 @@
 
 use std::{sync::Arc, time::Duration};
 
+use common::units::TimestampMs;
 use data_plane::{Broker, for_tests::ForTests};
 use output::time::ClockStep;
 use partition::{Partition, held::HeldError};
 use scheduler::{Clock, SystemClock};
-use storage::{log::NeededRecords, units::TimestampMs};
+use storage::log::NeededRecords;
 use thiserror::Error;
 use tokio::{task::spawn_blocking, time::timeout};
 

@@ -3,7 +3,8 @@
 //! Responses are sent on tokio's threads, and one of these threads polls all sockets. If it waited for the disk, all
 //! clients would wait.
 
-use storage::{blocking, disk::DiskFile};
+use common::blocking;
+use storage::disk::DiskFile;
 
 /// For longer ranges, both ends are looked up in the page cache. The kernel has mostly read ahead what lies between
 /// them.

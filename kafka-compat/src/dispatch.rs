@@ -3,10 +3,9 @@
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use common::Reservation;
+use common::{Reservation, blocking::run_in_place};
 use futures::FutureExt;
 use kafka_protocol::messages::{ApiKey, RequestKind};
-use storage::blocking::run_in_place;
 use tokio::time::{Instant, timeout};
 
 use crate::{

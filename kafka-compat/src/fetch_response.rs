@@ -5,8 +5,9 @@
 //! each tag.
 
 use bytes::{BufMut, BytesMut};
+use common::units::TopicId;
 use kafka_protocol::messages::TopicName;
-use storage::{log::Chunk, units::TopicId, varint::put_unsigned_varint};
+use storage::{log::Chunk, varint::put_unsigned_varint};
 
 use crate::fields::FieldWriter;
 

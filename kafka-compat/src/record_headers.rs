@@ -14,11 +14,9 @@ mod set_aside;
 mod values;
 
 pub use common::headers::ID_LEN_MAX;
+use common::units::{DueTime, ScheduleId};
 pub use common::{header_values::MILLIS_MIN, headers::*};
-use storage::{
-    record::{Header, HeaderRef, RecordError, RecordRef},
-    units::{DueTime, ScheduleId},
-};
+use storage::record::{Header, HeaderRef, RecordError, RecordRef};
 
 pub use self::repeat::{ended_record, first_occurrence, with_state};
 pub use self::{

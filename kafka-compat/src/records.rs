@@ -8,22 +8,11 @@ mod stored;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use common::record_defaults::RecordDefaults;
+use common::{record_defaults::RecordDefaults, units::DueTime};
 use memchr::memmem;
-use storage::{
-    batch::{
-        ATTR_FIRE, ATTR_HIDDEN, ATTR_LOG_APPEND_TIME, BatchError, BatchHeader, BatchView,
-        HEADER_LEN, build_batch, seal_header,
-    },
-    units::DueTime,
-};
-
-use crate::{
-    compress::{self, Codec, PLAIN_BYTES_MAX},
-    message_ids::{MessageId, MessageIdHash},
-    record_headers::{Alias, Arrival, HeaderRules},
-    split::{self, Parts},
-    walk::{self, Stop},
+use storage::batch::{
+    ATTR_FIRE, ATTR_HIDDEN, ATTR_LOG_APPEND_TIME, BatchError, BatchHeader, BatchView, HEADER_LEN,
+    build_batch, seal_header,
 };
 
 pub use self::refusal::Refusal;
@@ -35,6 +24,13 @@ pub use self::stored::{
     Unreadable, cut, decode, first_record_at_or_after, latest_record, offsets, plain, plain_within,
 };
 pub use crate::split::{BatchReport, HeldBatch, Placement, Upsert};
+use crate::{
+    compress::{self, Codec, PLAIN_BYTES_MAX},
+    message_ids::{MessageId, MessageIdHash},
+    record_headers::{Alias, Arrival, HeaderRules},
+    split::{self, Parts},
+    walk::{self, Stop},
+};
 
 const CODEC_ZSTD: u8 = 4;
 /// Size of the fields that the length of a batch does not count: base offset and length.

@@ -1,8 +1,8 @@
 //! Reads ShareFetch and ShareAcknowledge requests, whose version 2 the codec does not know. [`guard`](crate::guard) has checked them.
 
 use bytes::Bytes;
+use common::units::PartitionKey;
 use kafka_protocol::messages::ApiKey;
-use storage::units::PartitionKey;
 
 use crate::fields::FieldReader;
 

@@ -2,8 +2,8 @@
 
 use std::{collections::BTreeMap, ops::Range};
 
+use common::units::PartitionKey;
 use kafka_protocol::{error::ResponseError, messages::ApiKey};
-use storage::units::PartitionKey;
 
 use crate::{fetch_response::NodeEndpoint, fields::FieldWriter, response::Response};
 

@@ -8,13 +8,15 @@ mod timing;
 mod visible;
 
 use bytes::Bytes;
-use common::effect::Effect;
+use common::{
+    effect::Effect,
+    units::{DueTime, ScheduleId, TimestampMs},
+};
 use kafka_protocol::indexmap::IndexMap;
 use storage::{
     batch::{BatchHeader, BatchView, HEADER_LEN},
     frame::{CancelTarget, Hold, Holds},
     record::{Header, Record, RecordRef, put_nullable_header},
-    units::{DueTime, ScheduleId, TimestampMs},
 };
 
 use self::{

@@ -6,7 +6,7 @@ use std::{
     time::{SystemTime, UNIX_EPOCH},
 };
 
-use storage::units::TimestampMs;
+use common::units::TimestampMs;
 
 /// The times between which the present lies, even if one clock of a cluster is wrong.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

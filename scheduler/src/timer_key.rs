@@ -3,7 +3,7 @@
 
 use std::ops::Range;
 
-use storage::units::{DueTime, ScheduleId};
+use common::units::{DueTime, ScheduleId};
 
 /// The due times of records that the broker holds for itself. Such a timer never fires, and is no pending work. The range is far from each time in a
 /// wrong unit, and from `i64::MAX`. Logs have these times, so the ranges are **a disk format**.

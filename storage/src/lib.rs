@@ -4,7 +4,6 @@
 //! them. The [`disk`] is passed in, so that tests can simulate it.
 
 pub mod batch;
-pub mod blocking;
 pub mod checkpoint;
 pub mod control;
 pub mod data_dir;
@@ -13,11 +12,8 @@ pub mod frame;
 pub mod journal;
 pub mod kv;
 pub mod log;
-pub mod parallel;
 pub mod record;
 pub mod sealed;
 #[cfg(any(test, feature = "crash-disk"))]
 pub mod stored_form;
-pub mod tasks;
-pub mod units;
 pub mod varint;

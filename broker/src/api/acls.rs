@@ -4,6 +4,7 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
+use common::blocking;
 use data_plane::{Broker, api::error_code::Kafka, auth::Caller};
 use kafka_compat::protocol::{
     messages::{
@@ -21,7 +22,6 @@ use metadata::AccessCommand;
 use security::acl::{
     Acl, AclFilter, Operation, Pattern, PatternFilter, Permission, Resource, ResourceType,
 };
-use storage::blocking;
 
 use super::{authorized, auto_create::Refused};
 use crate::auth::change_access;

@@ -3,12 +3,12 @@
 
 use std::sync::Arc;
 
+use common::units::Producer;
 use coordinators::{partition_of, transaction::Partitions};
 use data_plane::{Broker, api::transactional, auth::Caller};
 use kafka_compat::protocol::messages::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
 use metadata::CONSUMER_OFFSETS;
 use security::acl::{Operation, Resource};
-use storage::units::Producer;
 
 /// The first version whose clients know `PRODUCER_FENCED`.
 const SAYS_FENCED: i16 = 2;

@@ -5,6 +5,7 @@
 
 use std::{collections::HashSet, sync::Arc};
 
+use common::units::Producer;
 use coordinators::transaction::Partitions;
 use data_plane::{
     Broker,
@@ -24,7 +25,6 @@ use kafka_compat::protocol::{
 };
 use metadata::is_internal;
 use security::acl::{Operation, Resource};
-use storage::units::Producer;
 
 /// The first version with several transactions in a request.
 const BATCHED: i16 = 4;

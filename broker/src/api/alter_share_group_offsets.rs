@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use common::units::PartitionKey;
 use data_plane::{Broker, api::lookup, auth::Caller};
 use delivery::StateChange;
 use kafka_compat::protocol::messages::{
@@ -12,7 +13,6 @@ use kafka_compat::protocol::messages::{
     },
 };
 use security::acl::Operation;
-use storage::units::PartitionKey;
 
 use super::{
     group_id,

@@ -6,6 +6,7 @@ use cluster::{
     layout::REPLICAS,
     placement::{self, Candidate, NewPartitions},
 };
+use common::units::TopicId;
 use data_plane::{
     Broker,
     api::{
@@ -17,7 +18,6 @@ use data_plane::{
 use kafka_compat::protocol::messages::BrokerId;
 use metadata::{Command, Image, Outcome, SHARE_GROUP_STATE};
 use settings::{DEFAULT_REPLICAS, Layer, MIN_INSYNC};
-use storage::units::TopicId;
 
 use super::{
     topic_changes::{self, Deadline, TopicChange},

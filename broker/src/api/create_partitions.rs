@@ -1,6 +1,7 @@
 //! CreatePartitions (key 37): versions 0 to 3. Partitions are only added, and never to internal topics.
 
 use cluster::{layout::planned_replicas, placement::NewPartitions};
+use common::units::TopicId;
 use data_plane::{Broker, api::error_code::Kafka, auth::Caller, schedule_calls};
 use futures::{StreamExt, stream};
 use kafka_compat::protocol::{
@@ -14,7 +15,6 @@ use kafka_compat::protocol::{
 use metadata::{Command, Image, Outcome};
 use security::acl::{Operation, Resource};
 use settings::{TopicConfig, topic_config::PARTITION_CHECK};
-use storage::units::TopicId;
 
 use super::{
     authorized,

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use common::units::TopicId;
 use data_plane::{Broker, api::error_code::Kafka, auth::Caller};
 use kafka_compat::protocol::{
     messages::{
@@ -16,7 +17,6 @@ use kafka_compat::protocol::{
 };
 use security::acl::{Operation, Resource};
 use settings::topic_config;
-use storage::units::TopicId;
 
 use super::{
     authorized,

@@ -7,6 +7,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use common::units::Offset;
 use data_plane::{
     Broker,
     api::{
@@ -21,7 +22,6 @@ use kafka_compat::protocol::messages::{
 };
 use partition::Partition;
 use security::acl::{Operation, Resource};
-use storage::units::Offset;
 use tokio::time::{Instant, timeout_at};
 
 const HIGH_WATERMARK: i64 = -1;

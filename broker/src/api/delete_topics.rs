@@ -4,6 +4,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use common::units::TopicId;
 use data_plane::{
     Broker,
     api::{error_code::Kafka, lookup},
@@ -18,7 +19,6 @@ use kafka_compat::protocol::{
 };
 use metadata::{Command, Image, Topic};
 use security::acl::{Operation, Resource};
-use storage::units::TopicId;
 
 use super::{
     authorized,

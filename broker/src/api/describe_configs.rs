@@ -3,6 +3,7 @@
 
 use std::collections::HashSet;
 
+use common::blocking;
 use data_plane::{Broker, api::error_code::Kafka, auth::Caller};
 use indexmap::IndexMap;
 use kafka_compat::protocol::{
@@ -17,7 +18,6 @@ use kafka_compat::protocol::{
 };
 use security::acl::Operation;
 use settings::{ConfigEntry, Layer, source};
-use storage::blocking;
 
 use super::{
     auto_create::Refused,

@@ -5,6 +5,7 @@ use std::{
     sync::Arc,
 };
 
+use common::units::{PartitionKey, TopicId};
 use data_plane::{Broker, api::error_code::Kafka, auth::Caller};
 use delivery::PartitionLag;
 use kafka_compat::{
@@ -16,7 +17,6 @@ use kafka_compat::{
     response::Response,
 };
 use security::acl::{Operation, Resource};
-use storage::units::{PartitionKey, TopicId};
 
 use super::{authorized, group_id};
 

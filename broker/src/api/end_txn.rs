@@ -5,10 +5,11 @@
 
 use std::sync::Arc;
 
+use common::units::Producer;
 use data_plane::{Broker, api::transactional, auth::Caller};
 use kafka_compat::protocol::messages::{EndTxnRequest, EndTxnResponse, ProducerId};
 use security::acl::{Operation, Resource};
-use storage::{control::MarkerKind, units::Producer};
+use storage::control::MarkerKind;
 
 /// The first version whose clients know `PRODUCER_FENCED`.
 const SAYS_FENCED: i16 = 2;

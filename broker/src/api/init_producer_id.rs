@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use common::units::Producer;
 use data_plane::{
     Broker,
     api::{error_code::Kafka, transactional},
@@ -12,7 +13,6 @@ use data_plane::{
 };
 use kafka_compat::protocol::messages::{InitProducerIdRequest, InitProducerIdResponse, ProducerId};
 use security::acl::{Operation, Resource};
-use storage::units::Producer;
 
 /// The first version whose clients know `PRODUCER_FENCED`.
 const SAYS_FENCED: i16 = 4;

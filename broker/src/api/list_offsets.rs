@@ -8,6 +8,7 @@
 
 use std::collections::HashSet;
 
+use common::blocking;
 use data_plane::{
     Broker,
     api::{
@@ -26,7 +27,7 @@ use kafka_compat::{
 use metadata::Topic;
 use partition::{Partition, SearchError, TimedOffset};
 use security::acl::Operation;
-use storage::{batch::BatchView, blocking};
+use storage::batch::BatchView;
 
 use super::repeated::repeated;
 

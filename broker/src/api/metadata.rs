@@ -6,6 +6,7 @@
 
 use std::collections::HashSet;
 
+use common::units::TopicId;
 use data_plane::{
     Broker,
     api::{error_code::Kafka, lookup},
@@ -23,7 +24,6 @@ use kafka_compat::protocol::{
 };
 use metadata::{Image, Topic};
 use security::acl::{Operation, Resource};
-use storage::units::TopicId;
 
 use super::{
     authorized::{self, NOT_ASKED},

@@ -8,6 +8,7 @@ use std::{
     time::Duration,
 };
 
+use common::units::TopicId;
 use coordinators::group::Committed;
 use data_plane::{Broker, api::lookup, auth::Caller};
 use kafka_compat::protocol::{
@@ -24,7 +25,6 @@ use kafka_compat::protocol::{
 };
 use metadata::Image;
 use security::acl::{Operation, Resource};
-use storage::units::TopicId;
 use tokio::time::timeout;
 
 /// The first version that can wait for transactions.

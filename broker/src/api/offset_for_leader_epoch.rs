@@ -1,6 +1,7 @@
 //! OffsetForLeaderEpoch (key 23): versions 2 to 4 (KIP-320). Returns where a leader epoch ends in the log, hidden frames included. For the
 //! current epoch, this is the high watermark for consumers, as in Kafka.
 
+use common::units::LeaderEpoch;
 use data_plane::{
     Broker,
     api::{
@@ -16,7 +17,6 @@ use kafka_compat::protocol::messages::{
 };
 use metadata::Topic;
 use security::acl::{Operation, Resource};
-use storage::units::LeaderEpoch;
 
 pub(super) fn handle(
     broker: &Broker,

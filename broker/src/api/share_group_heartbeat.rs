@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use common::units::PartitionKey;
 use coordinators::group::{Refused, ShareHeartbeat};
 use data_plane::{Broker, auth::Caller};
 use kafka_compat::protocol::{
@@ -12,7 +13,6 @@ use kafka_compat::protocol::{
     protocol::StrBytes,
 };
 use security::acl::{Operation, Resource};
-use storage::units::PartitionKey;
 
 use super::internal_topics;
 

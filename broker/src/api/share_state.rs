@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 
+use common::units::TopicId;
 use coordinators::group::Refused;
 use data_plane::{Broker, auth::Caller};
 use delivery::StateChange;
 use kafka_compat::protocol::protocol::StrBytes;
 use security::acl::{Operation, Resource};
-use storage::units::TopicId;
 
 use super::{authorized, group_id, internal_topics};
 

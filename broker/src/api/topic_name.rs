@@ -71,8 +71,8 @@ fn unified(name: &str) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
+    use common::units::TopicId;
     use metadata::Command;
-    use storage::units::TopicId;
 
     use super::*;
 

@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use common::units::Producer;
 use coordinators::group::Commit;
 use data_plane::{
     Broker,
@@ -25,7 +26,6 @@ use kafka_compat::protocol::{
 };
 use metadata::CONSUMER_OFFSETS;
 use security::acl::{Operation, Resource};
-use storage::units::Producer;
 
 use super::{
     group_id,

@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use common::units::Producer;
 use coordinators::transaction::markers::{self, Failed, Node};
 use data_plane::{
     Broker,
@@ -20,10 +21,7 @@ use kafka_compat::{
     },
 };
 use security::acl::{Operation, Resource};
-use storage::{
-    control::{Marker, MarkerKind},
-    units::Producer,
-};
+use storage::control::{Marker, MarkerKind};
 
 /// The producer epoch of a batch without a producer.
 const NO_EPOCH: i16 = -1;

@@ -5,6 +5,7 @@ use std::{sync::Arc, time::Duration};
 use anyhow::Context;
 use backup::{Bucket, Catalog, Choice, Damage, Plan, Purpose, Restored};
 use clap::{Args, Subcommand};
+use common::units::{TimestampMs, TopicId};
 use output::{
     Format, size,
     time::{self, When},
@@ -12,7 +13,6 @@ use output::{
 use parking_lot::Mutex;
 use serde::Serialize;
 use settings::Config;
-use storage::units::{TimestampMs, TopicId};
 use tokio::{runtime::Runtime, time::Instant};
 
 /// The interval at which a restore reports its progress.

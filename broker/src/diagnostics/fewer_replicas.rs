@@ -51,8 +51,8 @@ pub fn refusal(
 mod tests {
     use std::collections::BTreeMap;
 
+    use common::units::TopicId;
     use metadata::PartitionState;
-    use storage::units::TopicId;
 
     use super::*;
     use crate::diagnostics::report::NodeReport;

@@ -91,7 +91,7 @@ fn failed_tasks() -> Vec<Problem> {
         let why = format!("{name} ended with an internal error; restart the node");
         problem(Reason::TaskFailed, "", why)
     };
-    storage::tasks::failed().into_iter().map(problem).collect()
+    common::tasks::failed().into_iter().map(problem).collect()
 }
 
 /// Returns whether the metadata log has a leader that can commit changes, as far as this node can tell.
@@ -225,7 +225,7 @@ fn late_backup(broker: &Broker) -> Option<Problem> {
 }
 
 /// Returns for how many milliseconds the first held record has been due, if that is too long. Records may wait for the limit of their topic.
-fn late(partition: &Partition, now: storage::units::TimestampMs) -> Option<i64> {
+fn late(partition: &Partition, now: common::units::TimestampMs) -> Option<i64> {
     // An error of the timer store is already logged.
     let since = partition.held().backlog(now, 1).ok()?.since?;
     let late_ms = now.0.saturating_sub(since.0);
@@ -244,10 +244,10 @@ mod tests {
 
     #[tokio::test]
     async fn a_task_that_panics_is_a_problem_and_one_that_ends_is_none() {
-        storage::tasks::watched("compacting logs", async {}).await;
+        common::tasks::watched("compacting logs", async {}).await;
         assert_eq!(failed_tasks(), []);
         let name = "delivering held records";
-        let task = storage::tasks::watched(name, async { panic!("on purpose") });
+        let task = common::tasks::watched(name, async { panic!("on purpose") });
         assert!(tokio::spawn(task).await.is_err());
         let problems = failed_tasks();
         assert_eq!(problems.len(), 1);

@@ -7,6 +7,7 @@ use std::{
 
 use bytes::Bytes;
 use cluster::{ClockVerdict, ComparisonNeeded, LinkReport, PartitionId, ReplicaBehind};
+use common::units::{Offset, TopicId};
 use data_plane::Broker;
 use futures::future::join_all;
 use metadata::{CONSUMER_OFFSETS, Image, REPORT_TIMEOUT};
@@ -15,7 +16,6 @@ use peers::{CallError, Kind, Payload, json, level::Level};
 use scheduler::Agreement;
 use serde::{Deserialize, Serialize};
 use settings::SettingValues;
-use storage::units::{Offset, TopicId};
 use telemetry::{Census, Rates, Usage, VisibleEnds};
 
 use super::health::{self, Certificate, HeaderFaults, KeySample, MisplacedKeys, Problem};

@@ -2,10 +2,10 @@
 
 use std::{collections::HashSet, sync::Arc, time::Duration};
 
+use common::units::{DueTime, PartitionKey, TimestampMs, TopicId};
 use coordinators::group::{DueTimes, TopicDue};
 use data_plane::Broker;
 use metadata::Topic;
-use storage::units::{DueTime, PartitionKey, TimestampMs, TopicId};
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tracing::warn;

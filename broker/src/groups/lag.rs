@@ -5,9 +5,9 @@ use std::{
     sync::Arc,
 };
 
+use common::units::PartitionKey;
 use data_plane::Broker;
 use metadata::{Image, REPORT_TIMEOUT};
-use storage::units::PartitionKey;
 use telemetry::Census;
 
 use super::{Question, ask};

@@ -11,12 +11,12 @@ use std::{
     time::Duration,
 };
 
+use common::units::{Offset, PartitionKey};
 use data_plane::Broker;
 use futures::future::join_all;
 use partition::Slot;
 use peers::{Kind, Payload, json};
 use serde::{Deserialize, Serialize};
-use storage::units::{Offset, PartitionKey};
 use tracing::{debug, warn};
 
 /// The most batch headers that a node reads for one call. That takes some tens of milliseconds.

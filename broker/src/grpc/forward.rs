@@ -4,13 +4,13 @@ mod messages;
 
 use std::sync::Arc;
 
+use common::units::{PartitionKey, TimestampMs};
 use data_plane::Broker;
 use jobs::forward::ForwardError;
 use metadata::{JobAction, MetadataError};
 use partition::Slot;
 use proto::admin::v1 as pb;
 use settings::ForwardOptions;
-use storage::units::{PartitionKey, TimestampMs};
 use tonic::{Code, Request, Response, Status};
 
 use self::messages::{read_options, read_pull, report, to_proto};

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
+use common::units::PartitionKey;
 use data_plane::Broker;
 use partition::{Partition, Slot};
-use storage::units::PartitionKey;
 use tonic::{Code, Status};
 
 use super::errors::{self, invalid, not_leader, status, topic_not_found};

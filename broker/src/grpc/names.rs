@@ -1,6 +1,6 @@
 //! Resource names, `topics/{topic}/partitions/{partition}/scheduledMessages/{schedule_id}`, and request ids.
 
-use storage::units::ScheduleId;
+use common::units::ScheduleId;
 use tonic::Status;
 
 use super::errors::invalid;

@@ -1,9 +1,9 @@
 //! Splits lists into pages. A page token has the start of the next page, and is only valid for the same request.
 
+use common::units::{DueTime, ScheduleId};
 use jobs::page_token;
 use partition::held::firing_order::Position;
 use prost::Message;
-use storage::units::{DueTime, ScheduleId};
 use tonic::Status;
 
 use super::errors::invalid;

@@ -1,12 +1,12 @@
 //! The parts of share groups in `GroupService`.
 
+use common::units::{PartitionKey, TopicId};
 use coordinators::group::Listed;
 use data_plane::{Broker, api::error_code::Kafka, auth::Caller};
 use delivery::{RecordState, Redrive, RedriveOutcome, RedriveRecord};
 use proto::admin::v1 as pb;
 use security::acl::{Operation, Resource};
 use settings::share_groups::{dead_letter_topic, is_paused};
-use storage::units::{PartitionKey, TopicId};
 use tonic::{Code, Status};
 
 use super::{

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use common::units::{Offset, PartitionKey, TopicId};
 use data_plane::{Broker, api::error_code::Kafka, auth::Caller};
 use kafka_compat::protocol::messages::{
     CreatePartitionsRequest, CreateTopicsRequest, DeleteRecordsRequest, DeleteTopicsRequest,
@@ -17,7 +18,6 @@ use partition::Slot;
 use prost::Message;
 use proto::admin::v1::{self as pb, topic_service_server::TopicService};
 use security::acl::{Operation, Resource};
-use storage::units::{Offset, PartitionKey, TopicId};
 use tonic::{Code, Request, Response, Status};
 
 use super::{

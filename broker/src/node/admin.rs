@@ -58,7 +58,7 @@ impl AdminThreads {
             None => mpsc::channel(1).1,
         };
         let serving = async move {
-            let _watched = storage::tasks::watch("serving the gRPC API");
+            let _watched = common::tasks::watch("serving the gRPC API");
             if let Err(error) = grpc::serve(listener, of_nodes, broker, local, port, stopped).await
             {
                 error!(%error, "the gRPC server stopped; restart the node");

@@ -3,11 +3,11 @@
 use std::{sync::Arc, time::Duration};
 
 use cluster::replicas::ReplicaManager;
+use common::units::TopicId;
 use futures::{StreamExt, stream};
 use metadata::{Command, Metadata, Topic};
 use partition::Registry;
 use settings::LiveConfig;
-use storage::units::TopicId;
 use tokio::{sync::watch, time::timeout};
 use tracing::{error, warn};
 
@@ -83,7 +83,7 @@ pub(super) async fn run(
     // Other nodes may still have folders of the topic.
     let broker = replicas.as_ref().map(|_| registry.node_id());
     let report = report_removed(metadata.clone(), broker, removed);
-    tokio::spawn(storage::tasks::watched("reporting deleted topics", report));
+    tokio::spawn(common::tasks::watched("reporting deleted topics", report));
     loop {
         match reconcile(&registry, &metadata, replicas.as_ref()).await {
             Ok(removed) => {

@@ -185,7 +185,7 @@ impl Node {
         maintain(&mut tasks, &broker, addresses, &stopped)?;
         let partitions = Arc::clone(&registry);
         let follow = follow::run(partitions, metadata.clone(), live, replicas.clone());
-        let reconcile = tokio::spawn(storage::tasks::watched("opening partitions", follow));
+        let reconcile = tokio::spawn(common::tasks::watched("opening partitions", follow));
         membership::take_part(&broker, &data_dir, &mut tasks, stopped);
         Ok(Self {
             kafka: at.kafka,

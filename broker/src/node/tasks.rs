@@ -2,8 +2,8 @@
 
 use std::io;
 
+use common::tasks::watched;
 use futures::FutureExt;
-use storage::tasks::watched;
 use tokio::{sync::oneshot, task::JoinSet};
 
 use crate::process::allocator;

@@ -7,6 +7,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use common::units::{LeaderEpoch, TopicId};
 use storage::{
     batch::{BatchHeader, BatchView, build_batch},
     disk::{Disk, crash::CrashDisk},
@@ -15,7 +16,6 @@ use storage::{
         Unit,
     },
     record::Record,
-    units::{LeaderEpoch, TopicId},
 };
 
 const NOW_MS: i64 = 1_800_000_000_000;

@@ -7,14 +7,12 @@ use std::{
     sync::{Arc, LazyLock},
 };
 
+use common::units::{DueTime, Offset, ScheduleId, TimestampMs};
 use scheduler::{
     HoldPlace, Marks, StoreOptions, TimerEntry, TimerKey, TimerStore,
     store::{seal_block, seal_manifest},
 };
-use storage::{
-    disk::{Disk, crash::CrashDisk},
-    units::{DueTime, Offset, ScheduleId, TimestampMs},
-};
+use storage::disk::{Disk, crash::CrashDisk};
 
 use crate::log::disk_of;
 

@@ -1,10 +1,8 @@
 //! Makes the headers of a record that is set aside: it has an invalid header, and is held until an operator decides about it.
 
 use bytes::Bytes;
-use storage::{
-    record::{Header, RecordError, RecordRef},
-    units::DueTime,
-};
+use common::units::DueTime;
+use storage::record::{Header, RecordError, RecordRef};
 
 use super::{
     Alias, ChronosHeaders, MESSAGE_ID, SET_ASIDE, is_reserved,

@@ -1,7 +1,6 @@
 //! The rules by which a partition holds records.
 
-use common::{partitioner::Partitioner, record_defaults::RecordDefaults};
-use storage::units::DueTime;
+use common::{partitioner::Partitioner, record_defaults::RecordDefaults, units::DueTime};
 
 /// The rules for the schedule keys, recurring schedules and defaults of a partition. Only the batches of producers have them.
 #[derive(Clone, Debug)]

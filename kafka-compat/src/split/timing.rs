@@ -1,9 +1,9 @@
 //! Decides when a produced record is due: at its time, later within its spread, or at the first occurrence of its schedule.
 
 use bytes::Bytes;
-use common::headers::PULLED_FROM;
+use common::{headers::PULLED_FROM, units::DueTime};
 use recurrence::{AHEAD_MS, Held, Schedule, offset_within};
-use storage::{batch::BatchHeader, record::RecordRef, units::DueTime};
+use storage::{batch::BatchHeader, record::RecordRef};
 
 use crate::{
     record_headers::{

@@ -1,15 +1,19 @@
 //! The mechanisms and names that several crates need, so that each exists once. This crate uses no other crate of the workspace.
 
 pub mod applied;
+pub mod blocking;
 pub mod effect;
 pub mod header_values;
 pub mod headers;
 mod memory;
+pub mod parallel;
 pub mod partitioner;
 mod rate_limit;
 pub mod record_defaults;
 mod retry;
+pub mod tasks;
 pub mod topic_patterns;
+pub mod units;
 
 pub use self::{
     memory::{MemoryBudget, Reservation},

@@ -1,6 +1,6 @@
 //! Finds the next due timers: those of the runs, which are read ahead, and those in memory.
 
-use storage::units::{DueTime, TimestampMs};
+use common::units::{DueTime, TimestampMs};
 
 use super::{NextDue, StoreError, TimerEntry, TimerStore, merge::Merge};
 use crate::timer_key::TimerKey;

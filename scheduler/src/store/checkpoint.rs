@@ -2,10 +2,10 @@
 
 use std::{collections::HashSet, io, path::PathBuf, sync::Arc};
 
+use common::units::TimestampMs;
 use storage::{
     checkpoint,
     disk::{Disk, DiskFile},
-    units::TimestampMs,
 };
 
 use super::{

@@ -3,7 +3,7 @@
 //! An entry of a run adds one timer if it has a place, and takes one away if it replaces a timer of an older run. Both stay true as long as the
 //! run exists, so they are found once for each block. A count then reads only the blocks that lie in two spans.
 
-use storage::units::DueTime;
+use common::units::DueTime;
 
 use super::{
     Snapshot, StoreError,

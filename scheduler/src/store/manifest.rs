@@ -13,7 +13,7 @@
 //! If anything does not fit, the timers are built again from the log.
 
 use bytes::{Buf, BufMut};
-use storage::units::{DueTime, Offset, ScheduleId};
+use common::units::{DueTime, Offset, ScheduleId};
 
 use super::{
     run::{BLOCK_LEN, RunInfo},

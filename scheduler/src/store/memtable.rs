@@ -1,7 +1,7 @@
 //! Keeps the newest timers in memory, and writes them as runs when there are many. They are sorted only when a lookup
 //! needs them.
 
-use storage::units::TimestampMs;
+use common::units::TimestampMs;
 
 use super::{
     HoldPlace, StoreError, TimerStore,

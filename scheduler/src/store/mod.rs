@@ -29,7 +29,7 @@ use std::{
     io,
 };
 
-use storage::units::{DueTime, Offset, ScheduleId};
+use common::units::{DueTime, Offset, ScheduleId};
 use thiserror::Error;
 
 pub use self::{

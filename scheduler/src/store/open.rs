@@ -5,10 +5,8 @@ use std::{
     sync::Arc,
 };
 
-use storage::{
-    disk::{OpenMode, is_of_place, read_all},
-    units::Offset,
-};
+use common::units::Offset;
+use storage::disk::{OpenMode, is_of_place, read_all};
 
 use super::{
     StoreError, StoreOptions, TimerStore,

@@ -17,10 +17,8 @@ use std::{
     sync::{Arc, OnceLock},
 };
 
-use storage::{
-    disk::{DiskFile, is_of_place},
-    units::{DueTime, Offset, ScheduleId},
-};
+use common::units::{DueTime, Offset, ScheduleId};
+use storage::disk::{DiskFile, is_of_place};
 
 use super::{HoldPlace, StoreError, block_keys::BlockKeys, span::FileName};
 use crate::timer_key::TimerKey;

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use storage::units::{DueTime, ScheduleId};
+use common::units::{DueTime, ScheduleId};
 
 use super::{HoldPlace, StoreError, TimerEntry, merge::Merge, run::Run};
 use crate::timer_key::TimerKey;

@@ -3,7 +3,7 @@
 
 use std::path::{Path, PathBuf};
 
-use storage::units::{DueTime, TimestampMs};
+use common::units::{DueTime, TimestampMs};
 
 const HOUR_MS: i64 = 3_600_000;
 const DAY_MS: i64 = 24 * HOUR_MS;

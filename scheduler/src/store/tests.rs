@@ -7,11 +7,9 @@ use std::{
     sync::Arc,
 };
 
+use common::units::TimestampMs;
 use proptest::prelude::*;
-use storage::{
-    disk::{Disk, crash::CrashDisk},
-    units::TimestampMs,
-};
+use storage::disk::{Disk, crash::CrashDisk};
 
 use super::{
     options::{AHEAD_MAX, MEMTABLE_MAX},

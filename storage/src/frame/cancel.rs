@@ -1,12 +1,10 @@
 //! Reads and writes CANCEL frames.
 
 use bytes::{Buf, BufMut, Bytes};
+use common::units::{DueTime, ScheduleId, TimestampMs};
 
 use super::{FrameError, FrameFormat, alone, narrow, put_format, read_format};
-use crate::{
-    batch::{BatchHeader, BatchView},
-    units::{DueTime, ScheduleId, TimestampMs},
-};
+use crate::batch::{BatchHeader, BatchView};
 
 const CANCEL_ENTRY_LEN: usize = 25;
 const CANCEL_ENTRY_LEN_1: usize = 17;

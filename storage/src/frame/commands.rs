@@ -1,14 +1,12 @@
 //! Reads and writes COMMANDS frames.
 
 use bytes::{Buf, BufMut, Bytes};
+use common::units::{DueTime, Offset, ScheduleId, TimestampMs};
 
 use super::{
     FrameError, FrameFormat, KIND_COMMANDS, alone, kind, narrow, put_format, put_sized, sized,
 };
-use crate::{
-    batch::{ATTR_HIDDEN, ATTR_TRANSACTIONAL, BatchHeader, BatchView, seal_header},
-    units::{DueTime, Offset, ScheduleId, TimestampMs},
-};
+use crate::batch::{ATTR_HIDDEN, ATTR_TRANSACTIONAL, BatchHeader, BatchView, seal_header};
 
 /// The size of the fields that each entry has before its key.
 const ENTRY_HEAD_LEN: usize = 33;

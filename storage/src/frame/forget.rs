@@ -1,14 +1,12 @@
 //! Reads and writes FORGET frames.
 
 use bytes::{Buf, BufMut, Bytes};
+use common::units::TimestampMs;
 
 use super::{
     FrameError, FrameFormat, KIND_FORGET, alone, kind, narrow, put_format, put_sized, sized,
 };
-use crate::{
-    batch::{BatchHeader, BatchView},
-    units::TimestampMs,
-};
+use crate::batch::{BatchHeader, BatchView};
 
 /// A FORGET frame.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,6 +1,7 @@
 //! Reads HOLD frames.
 
 use bytes::{Buf, Bytes};
+use common::units::{DueTime, Offset, ScheduleId, TimestampMs};
 
 use super::{
     FrameError, FrameFormat, KIND_HOLD,
@@ -10,7 +11,6 @@ use super::{
 use crate::{
     batch::{BatchHeader, BatchView},
     record::{Record, RecordIter},
-    units::{DueTime, Offset, ScheduleId, TimestampMs},
 };
 
 pub(crate) const HOLD_HEAD_LEN: usize = 32;

@@ -3,6 +3,10 @@
 use std::{collections::HashSet, ops::Range};
 
 use bytes::{BufMut, Bytes};
+use common::{
+    blocking,
+    units::{DueTime, Offset, ScheduleId, TimestampMs},
+};
 
 use super::{
     FrameFormat, alone,
@@ -15,9 +19,7 @@ use super::{
 };
 use crate::{
     batch::{ATTR_HIDDEN, ATTR_TRANSACTIONAL, BatchHeader, seal_header},
-    blocking,
     record::{Record, RecordRef},
-    units::{DueTime, Offset, ScheduleId, TimestampMs},
 };
 
 /// The size of a block, unless a single record is larger. To fire a record, the broker reads its block.

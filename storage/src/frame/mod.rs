@@ -68,6 +68,7 @@ mod holds;
 mod tests;
 
 use bytes::{Buf, BufMut, Bytes};
+use common::units::TimestampMs;
 use thiserror::Error;
 
 pub(crate) use self::{
@@ -84,10 +85,7 @@ pub use self::{
     hold::{HoldEntry, HoldFrame},
     holds::{Hold, Holds},
 };
-use crate::{
-    batch::{ATTR_HIDDEN, BatchHeader, seal_header},
-    units::TimestampMs,
-};
+use crate::batch::{ATTR_HIDDEN, BatchHeader, seal_header};
 
 /// The request id of a CANCEL that drops records after their deadline. No client has it, since it is not UTF-8.
 pub const EXPIRED: &[u8] = b"\xffexpired";

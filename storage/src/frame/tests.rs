@@ -1,12 +1,12 @@
 //! Writes hidden frames, and reads them back.
 
+use common::units::{DueTime, Offset, ScheduleId};
 use proptest::prelude::*;
 
 use super::*;
 use crate::{
     batch::{BatchView, build_batch},
     record::{Record, RecordRef},
-    units::{DueTime, Offset, ScheduleId},
 };
 
 fn original(count: i32) -> BatchHeader {

@@ -3,12 +3,10 @@
 use std::io;
 
 use bytes::{Buf, BufMut};
+use common::units::{Offset, TopicId};
 
 use super::copied::{self, Copied};
-use crate::{
-    log::TailCopy,
-    units::{Offset, TopicId},
-};
+use crate::log::TailCopy;
 
 /// Rounds start at multiples of a block, so that a block with an acked round is never written again.
 pub(super) const BLOCK_BYTES: u64 = BLOCK_LEN as u64;

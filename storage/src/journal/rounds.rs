@@ -6,6 +6,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use common::units::{Offset, TopicId};
+
 use super::{
     copied::PIECE_LEN,
     error::{JournalError, io_at},
@@ -16,7 +18,6 @@ use super::{
 use crate::{
     disk::{Disk, DiskFile},
     log::TailCopy,
-    units::{Offset, TopicId},
 };
 
 /// Bytes of the largest entry, without the segment's bytes and the folder's name.

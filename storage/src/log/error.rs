@@ -5,12 +5,10 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use common::units::{LeaderEpoch, Offset};
 use thiserror::Error;
 
-use crate::{
-    disk::is_of_place,
-    units::{LeaderEpoch, Offset},
-};
+use crate::disk::is_of_place;
 
 /// Why a unit was not appended. Nothing of it is in the log.
 #[derive(Debug, Error)]

@@ -15,6 +15,10 @@ use std::{
     time::Duration,
 };
 
+use common::{
+    blocking,
+    units::{LeaderEpoch, Offset, Producer, TopicId},
+};
 use parking_lot::{Mutex, MutexGuard, RwLock};
 use tokio::sync::watch;
 
@@ -40,10 +44,8 @@ use super::{
 };
 use crate::{
     batch::{ATTR_ENDS_HIDDEN, BatchHeader},
-    blocking,
     control::Marker,
     disk::Disk,
-    units::{LeaderEpoch, Offset, Producer, TopicId},
 };
 
 /// How long a thread sleeps while the journal writes a tail of the log.

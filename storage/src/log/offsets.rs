@@ -1,7 +1,8 @@
 //! The offsets that a log publishes.
 
+use common::units::{LeaderEpoch, Offset};
+
 use super::{commit::progress::Progress, state::transactions::TransactionStart};
-use crate::units::{LeaderEpoch, Offset};
 
 /// Where readers stop. All units below are committed, and no unit is cut.
 #[derive(Clone, Copy, Debug)]

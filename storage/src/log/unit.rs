@@ -1,13 +1,13 @@
 //! Units: the frames of one append.
 
 use bytes::Bytes;
+use common::units::Offset;
 
 use super::state::transactions::Guard;
 use crate::{
     batch::{BatchHeader, BatchView},
     control::Marker,
     frame::Holds,
-    units::Offset,
 };
 
 /// A batch that is appended. Header and body are separate, so that the append can set offsets without copying records.

@@ -2,6 +2,7 @@
 
 use std::{mem, sync::Arc, time::Duration};
 
+use common::units::TimestampMs;
 use coordinators::transaction::Transactions;
 use futures::future::BoxFuture;
 use metadata::Metadata;
@@ -9,7 +10,6 @@ use parking_lot::Mutex;
 use partition::Registry;
 use peers::{Payload, Restore, json};
 use settings::{BackupUrl, LiveConfig};
-use storage::units::TimestampMs;
 use tokio::{
     runtime::Handle,
     sync::{Notify, oneshot},

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{bail, ensure};
+use common::units::{TimestampMs, TopicId};
 use futures::future::BoxFuture;
-use storage::units::{TimestampMs, TopicId};
 
 use crate::{
     bucket::Bucket,

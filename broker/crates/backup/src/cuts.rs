@@ -7,6 +7,7 @@ use std::{
 };
 
 use anyhow::{Context, anyhow, ensure};
+use common::units::{LeaderEpoch, PartitionKey};
 use coordinators::transaction::Transactions;
 use metadata::{Image, Metadata};
 use parking_lot::Mutex;
@@ -14,10 +15,7 @@ use partition::{Registry, Slot};
 use peers::Restore;
 use serde::{Deserialize, Serialize};
 use settings::{BackupUrl, LiveConfig};
-use storage::{
-    log::Cut,
-    units::{LeaderEpoch, PartitionKey},
-};
+use storage::log::Cut;
 use tokio::{
     runtime::Handle,
     sync::OwnedRwLockWriteGuard,

@@ -11,13 +11,13 @@
 use std::{collections::BTreeSet, fmt};
 
 use bytes::Bytes;
+use common::units::{LeaderEpoch, Offset, PartitionKey, TimestampMs, TopicId};
 use metadata::Image;
 use serde::{Deserialize, Serialize};
 use settings::SettingValues;
 use storage::{
     log::{AppendMark, LogDescription, UnitId},
     sealed,
-    units::{LeaderEpoch, Offset, PartitionKey, TimestampMs, TopicId},
 };
 use uuid::Uuid;
 

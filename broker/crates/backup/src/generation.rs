@@ -4,11 +4,9 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use anyhow::{Context, ensure};
 use bytes::Bytes;
+use common::units::{Offset, PartitionKey, TimestampMs, TopicId};
 use futures::{StreamExt, stream};
-use storage::{
-    sealed,
-    units::{Offset, PartitionKey, TimestampMs, TopicId},
-};
+use storage::sealed;
 use tracing::warn;
 
 use crate::{

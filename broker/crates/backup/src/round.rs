@@ -3,12 +3,12 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use anyhow::{Error, ensure};
+use common::units::{LeaderEpoch, PartitionKey};
 use futures::future::join_all;
 use metadata::{
     BackupCommand, Command, Image, KnownGeneration, SHARE_GROUP_STATE, TRANSACTION_STATE, Topic,
 };
 use peers::{Kind, Restore, json, level::Level};
-use storage::units::{LeaderEpoch, PartitionKey};
 use tokio::time::{sleep, timeout};
 use tracing::debug;
 use uuid::Uuid;

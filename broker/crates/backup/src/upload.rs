@@ -2,13 +2,13 @@
 
 use std::{mem, time::Duration};
 
-use common::RateLimit;
-use replication::{follower, log::Offsets};
-use serde::{Deserialize, Serialize};
-use storage::{
-    log::{Cut, LogDescription, ReadError},
+use common::{
+    RateLimit,
     units::{Offset, PartitionKey},
 };
+use replication::{follower, log::Offsets};
+use serde::{Deserialize, Serialize};
+use storage::log::{Cut, LogDescription, ReadError};
 use tokio::time::{Instant, sleep_until};
 use tracing::debug;
 

@@ -2,10 +2,10 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
+use common::units::TimestampMs;
 use parking_lot::Mutex;
 use replication::clocks::{Clocks, Now, Verdict};
 use scheduler::{Agreement, Clock, SystemClock, TimeBounds};
-use storage::units::TimestampMs;
 use tokio::time::Instant;
 use tracing::{info, warn};
 

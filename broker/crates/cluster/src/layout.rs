@@ -7,11 +7,11 @@ use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
 };
 
-use storage::units::TopicId;
-
-use crate::{controller::decisions::PartitionId, space::Space};
+use common::units::TopicId;
 pub use metadata::REPLICAS;
 use metadata::{Image, PartitionState, Topic};
+
+use crate::{controller::decisions::PartitionId, space::Space};
 
 /// Partitions, each with the nodes that will have its replicas. The first one leads.
 pub type Moves = Vec<(PartitionId, Vec<i32>)>;

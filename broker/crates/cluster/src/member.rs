@@ -9,13 +9,13 @@ use std::{
 };
 
 use bytes::Bytes;
+use common::units::{Offset, PartitionKey};
 use futures::future::BoxFuture;
 use metadata::{Broker, Image, Metadata, NO_MAJORITY};
 use parking_lot::{Mutex, RwLock};
 use peers::{ClusterName, Identity, Kind, Payload, Peers, json};
 use security::tls::Stream;
 use settings::ClusterConfig;
-use storage::units::{Offset, PartitionKey};
 use tokio::{
     sync::{Notify, mpsc, watch},
     time::{Instant, timeout},

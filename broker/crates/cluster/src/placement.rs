@@ -3,7 +3,7 @@
 //! The nodes are on a ring, each at many places, and the replicas of a partition are on the nodes that follow its own place. So another node takes over
 //! only a small part. A node that has its share of a topic is passed over: even a topic with three partitions has leaders on three nodes.
 
-use storage::units::TopicId;
+use common::units::TopicId;
 use twox_hash::XxHash3_64;
 
 /// The points of each node on the hash ring.

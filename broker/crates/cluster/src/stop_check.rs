@@ -131,8 +131,8 @@ fn of_metadata(
 mod tests {
     use std::collections::BTreeMap;
 
+    use common::units::TopicId;
     use metadata::Command;
-    use storage::units::TopicId;
 
     use super::*;
 

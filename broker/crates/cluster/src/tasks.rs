@@ -6,12 +6,12 @@ use std::{
     time::Duration,
 };
 
+use common::tasks::watched;
 use futures::future::BoxFuture;
 use metadata::Metadata;
 use partition::Registry;
 use peers::{self, Identity, Transport};
 use settings::ClusterConfig;
-use storage::tasks::watched;
 use tokio::{net::TcpListener, task::JoinSet};
 use tokio_util::sync::CancellationToken;
 use tracing::{error, info};

@@ -1,10 +1,10 @@
 //! Converts records of an internal topic to a batch, and back.
 
+use common::units::Producer;
 use storage::{
     batch::{ATTR_TRANSACTIONAL, BatchHeader, BatchView, seal_header},
     log::Frame,
     record::{Record, RecordIter},
-    units::Producer,
 };
 
 use crate::KeyValue;

@@ -6,18 +6,17 @@ use std::{
     time::Duration,
 };
 
+use common::{
+    blocking,
+    units::{PartitionKey, TopicId},
+};
 use metadata::Image;
 use parking_lot::Mutex;
 use partition::{
     Partition, Slot,
     background::{block_on::block_on, pace},
 };
-use storage::{
-    blocking,
-    control::Marker,
-    log::AppendError,
-    units::{PartitionKey, TopicId},
-};
+use storage::{control::Marker, log::AppendError};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tracing::{error, info, warn};

@@ -19,13 +19,12 @@ mod shard;
 pub(crate) mod testing;
 pub mod transaction;
 
+use bytes::Bytes;
+use common::units::PartitionKey;
 pub use error::CoordinatorError;
+use metadata::Image;
 pub use runtime::{Coordinator, CoordinatorOptions};
 pub use shard::{Decided, IsGone, Now, Shard};
-
-use bytes::Bytes;
-use metadata::Image;
-use storage::units::PartitionKey;
 
 /// A record of an internal topic. Without a value it removes its key.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -43,7 +42,7 @@ const LARGE: usize = 1_000;
 /// that polls all sockets.
 pub fn run_for_each<T>(items: usize, work: impl FnOnce() -> T) -> T {
     if items > LARGE {
-        storage::blocking::run_in_place(work)
+        common::blocking::run_in_place(work)
     } else {
         work()
     }

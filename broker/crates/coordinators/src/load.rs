@@ -1,9 +1,9 @@
 //! Reads the log of a coordinator's partition.
 
+use common::units::Offset;
 use storage::{
     batch::BatchView,
     log::{Log, ReadUpTo},
-    units::Offset,
 };
 use tokio_util::sync::CancellationToken;
 
@@ -52,10 +52,10 @@ pub(super) fn for_each_batch(
 mod tests {
     use std::sync::Arc;
 
+    use common::units::{LeaderEpoch, TopicId};
     use storage::{
         disk::crash::CrashDisk,
         log::{FlushPolicy, LogConfig, LogOptions, Syncer, SyncerOptions, Unit},
-        units::{LeaderEpoch, TopicId},
     };
 
     use super::{super::batch::encode, *};

@@ -8,15 +8,17 @@ use std::{
     },
 };
 
+use common::{
+    blocking,
+    units::{LeaderEpoch, PartitionKey, Producer, TopicId},
+};
 use metadata::Metadata;
 use parking_lot::Mutex;
 use partition::{OffsetAndEpoch, Partition, Registry, Slot};
 use scheduler::Clock;
 use storage::{
-    blocking,
     control::Marker,
     log::{FirstBatch, Guard, Origin, Unit},
-    units::{LeaderEpoch, PartitionKey, Producer, TopicId},
 };
 use tokio::{sync::Notify, time::Instant};
 use tracing::error;
@@ -422,7 +424,7 @@ impl<S: Shard> Coordinator<S> {
     ) {
         let this = Arc::clone(self);
         tokio::spawn(async move {
-            let _watched = storage::tasks::watch("continuing after a coordinator's commit");
+            let _watched = common::tasks::watch("continuing after a coordinator's commit");
             let committed = hosted.partition.committed(end).await.is_ok();
             let mut shard = blocking::lock_in_place(&hosted.shard);
             if let Some(shard) = shard.as_mut() {

@@ -2,10 +2,8 @@
 
 use std::time::Duration;
 
-use storage::{
-    control::MarkerKind,
-    units::{TimestampMs, TopicId},
-};
+use common::units::{TimestampMs, TopicId};
+use storage::control::MarkerKind;
 
 use crate::KeyValue;
 

@@ -1,6 +1,6 @@
 //! Runs shards in tests, without a coordinator: the test owns the log, the clock and the disk.
 
-use storage::units::{DueTime, TopicId};
+use common::units::{DueTime, TopicId};
 
 use crate::{
     Decided, KeyValue, Now, Shard,

@@ -4,6 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use backup::Backups;
 use cluster::ClusterMember;
+use common::units::TimestampMs;
 use coordinators::{group::Groups, transaction::Transactions};
 use delivery::{Sessions, SharePartitions, StateStore};
 use jobs::{forward::ForwardJobs, replay::job::ReplayJobs};
@@ -11,7 +12,6 @@ use metadata::{Command, Image, Metadata, MetadataError, Outcome, ProducerIds};
 use partition::{Registry, firing::fire_loop::FireHandle, message_ids::MessageIdIndex};
 use scheduler::Clock;
 use settings::LiveConfig;
-use storage::units::TimestampMs;
 use telemetry::{Loggers, Metrics};
 use tokio::time::timeout;
 
@@ -55,7 +55,7 @@ pub struct Broker {
     /// Tells the fire loops which partitions have new held records.
     pub fire: FireHandle,
     /// The records that are about to be due in each topic with a limit of deliveries. Other nodes ask for them.
-    pub demand: parking_lot::Mutex<std::collections::HashMap<storage::units::TopicId, u64>>,
+    pub demand: parking_lot::Mutex<std::collections::HashMap<common::units::TopicId, u64>>,
     /// Where producers place their schedule keys.
     pub key_placements: KeyPlacements,
     /// The consumer groups.

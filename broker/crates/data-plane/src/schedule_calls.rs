@@ -7,16 +7,16 @@ use std::{
 };
 
 use bytes::Bytes;
+use common::{
+    blocking::run_in_place,
+    units::{PartitionKey, TimestampMs, TopicId},
+};
 use futures::future::{join_all, try_join_all};
 use metadata::{Image, Topic};
 use partition::{Partition, Slot, held::read::Loader};
 use peers::{Kind, Payload, json};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use settings::topic_config::MAX_DELIVERIES;
-use storage::{
-    blocking::run_in_place,
-    units::{PartitionKey, TimestampMs, TopicId},
-};
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use storage::units::PartitionKey;
+use common::units::PartitionKey;
 use telemetry::{Census, VisibleEnds};
 use tokio::time::sleep;
 

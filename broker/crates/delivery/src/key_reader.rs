@@ -6,8 +6,8 @@ use std::{
     time::Duration,
 };
 
+use common::blocking::{run_briefly, run_in_place};
 use kafka_compat::protocol::error::ResponseError as Kafka;
-use storage::blocking::{run_briefly, run_in_place};
 use tokio::{
     task::yield_now,
     time::{Instant, sleep, timeout},

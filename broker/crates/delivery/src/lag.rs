@@ -5,10 +5,10 @@ use std::{
     ops::Range,
 };
 
+use common::units::PartitionKey;
 use futures::future::join_all;
 use kafka_compat::protocol::error::ResponseError as Kafka;
 use peers::{Kind, Payload};
-use storage::units::PartitionKey;
 
 use crate::state::{ParkedSummary, StateStore, encode};
 

@@ -2,14 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use common::units::{Offset, PartitionKey};
 use futures::future::join_all;
 use partition::Partition;
 use peers::{Kind, Payload};
 use serde::{Deserialize, Serialize};
-use storage::{
-    log::NeededRecords,
-    units::{Offset, PartitionKey},
-};
+use storage::log::NeededRecords;
 
 use crate::{context::DeliveryContext, dead_letters::takes_dead_letters, state::encode};
 

@@ -2,10 +2,10 @@
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
+use common::{blocking, units::PartitionKey};
 use kafka_compat::protocol::error::ResponseError as Kafka;
 use parking_lot::Mutex;
 use partition::Partition;
-use storage::{blocking, units::PartitionKey};
 use tokio::{runtime::Handle, time::sleep};
 
 use crate::{
@@ -125,7 +125,7 @@ impl SharePartitions {
     }
 
     async fn run(self: Arc<Self>, share: Arc<SharePartition>) {
-        let _watched = storage::tasks::watch("storing the progress of a share group");
+        let _watched = common::tasks::watch("storing the progress of a share group");
         let writer = Writer {
             share: &share,
             is_used: &|| Arc::strong_count(&share) > OWN_REFERENCES,

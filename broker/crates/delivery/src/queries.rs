@@ -2,14 +2,14 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
+use common::{
+    blocking::run_in_place,
+    units::{PartitionKey, TopicId},
+};
 use futures::future::join_all;
 use kafka_compat::protocol::error::ResponseError as Kafka;
 use peers::{Kind, Payload};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
-use storage::{
-    blocking::run_in_place,
-    units::{PartitionKey, TopicId},
-};
 use tokio::time::timeout;
 
 use crate::{

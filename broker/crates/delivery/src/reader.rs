@@ -5,15 +5,17 @@ use std::{
     ops::{ControlFlow, Range},
 };
 
+use common::{
+    blocking,
+    units::{Offset, TimestampMs},
+};
 use kafka_compat::{protocol::error::ResponseError as Kafka, records};
 use partition::Partition;
 use settings::share_groups::{OffsetReset, ShareGroupConfig};
 use storage::{
     batch::{BatchHeader, BatchView},
-    blocking,
     log::{AbortedTransaction, Batches, Offsets, ReadError, ReadUpTo},
     record::RecordRef,
-    units::{Offset, TimestampMs},
 };
 use tracing::error;
 

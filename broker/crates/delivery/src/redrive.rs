@@ -2,13 +2,10 @@
 
 use std::{collections::HashSet, sync::Arc};
 
+use common::{blocking::run_in_place, units::PartitionKey};
 use kafka_compat::protocol::error::ResponseError as Kafka;
 use partition::Partition;
-use storage::{
-    batch::{BatchHeader, BatchView},
-    blocking::run_in_place,
-    units::PartitionKey,
-};
+use storage::batch::{BatchHeader, BatchView};
 use tracing::info;
 
 use crate::{

@@ -9,6 +9,10 @@ use std::{
     time::Duration,
 };
 
+use common::{
+    blocking,
+    units::{LeaderEpoch, PartitionKey},
+};
 use coordinators::group::Refused;
 use futures::{
     FutureExt,
@@ -20,10 +24,6 @@ use partition::{Confirmation, Partition, WorkPermit};
 use scheduler::Agreement;
 use serde::{Deserialize, Serialize};
 use settings::share_groups::ShareGroupConfig;
-use storage::{
-    blocking,
-    units::{LeaderEpoch, PartitionKey},
-};
 use tokio::{
     sync::{Notify, watch},
     time::{Instant, timeout_at},

@@ -2,10 +2,10 @@
 
 use std::{sync::Arc, time::Duration};
 
+use common::units::PartitionKey;
 use futures::future::join_all;
 use kafka_compat::protocol::error::ResponseError as Kafka;
 use settings::share_groups::ShareGroupConfig;
-use storage::units::PartitionKey;
 use tokio::time::{Instant, timeout};
 
 use crate::{

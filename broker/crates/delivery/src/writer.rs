@@ -2,9 +2,8 @@
 
 use std::time::Duration;
 
-use common::Retry;
+use common::{Retry, blocking, units::TimestampMs};
 use kafka_compat::protocol::error::ResponseError as Kafka;
-use storage::{blocking, units::TimestampMs};
 use tokio::time::{Instant, timeout_at};
 
 use crate::{

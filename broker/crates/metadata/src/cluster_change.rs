@@ -5,6 +5,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use common::units::TopicId;
 use peers::level::Level;
 use replication::{
     lacking_ids::free_lost_ids,
@@ -12,7 +13,6 @@ use replication::{
 };
 use security::Protocol;
 use serde::{Deserialize, Serialize};
-use storage::units::TopicId;
 
 use crate::{
     image::{Image, Topic},

@@ -3,10 +3,10 @@
 
 use std::{collections::BTreeMap, fmt};
 
+use common::units::TopicId;
 use peers::level::Level;
 use serde::{Deserialize, Serialize};
 use settings::SettingValues;
-use storage::units::TopicId;
 
 use crate::{
     access::AccessCommand,

@@ -2,9 +2,9 @@
 
 use std::{collections::BTreeMap, fmt, sync::Arc};
 
+use common::units::{Offset, PartitionKey, TopicId};
 use serde::{Deserialize, Serialize};
 use settings::ForwardOptions;
-use storage::units::{Offset, PartitionKey, TopicId};
 
 use crate::outcome::Outcome;
 

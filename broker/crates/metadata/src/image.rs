@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use common::units::{PartitionKey, TopicId};
 use kafka_compat::record_headers::HeaderRules;
 use peers::{
     ClusterName, Restore,
@@ -10,7 +11,6 @@ use peers::{
 use replication::partition::PartitionState;
 use serde::{Deserialize, Serialize};
 use settings::topic_config::{COPIED_HEADERS, ENDED_SCHEDULES, INVALID_HEADERS};
-use storage::units::{PartitionKey, TopicId};
 
 use crate::{
     access::Access,

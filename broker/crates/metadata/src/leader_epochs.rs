@@ -1,6 +1,6 @@
 //! Leader epochs above those that lost metadata had. Clients ignore an epoch below one that they know (ADR 30).
 
-use storage::units::TimestampMs;
+use common::units::TimestampMs;
 
 /// A recovery or a restore raises epochs by this much, for the elections that it has missed.
 pub const RECOVERY_STEP: i32 = 1_000;

@@ -3,8 +3,8 @@
 
 use std::{collections::BTreeMap, fmt, sync::Arc};
 
+use common::units::TopicId;
 use serde::{Deserialize, Serialize};
-use storage::units::TopicId;
 
 use crate::outcome::Outcome;
 

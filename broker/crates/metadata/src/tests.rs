@@ -11,12 +11,13 @@ use std::{
     sync::Arc,
 };
 
+use common::units::TopicId;
 use openraft::{
     RaftLogReader, StorageError,
     storage::{RaftLogStorage, RaftLogStorageExt},
     testing::log::{StoreBuilder, Suite},
 };
-use storage::{kv::Kv, units::TopicId};
+use storage::kv::Kv;
 use tempfile::TempDir;
 
 use crate::{

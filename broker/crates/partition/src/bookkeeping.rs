@@ -6,11 +6,9 @@
 
 use std::ops::Range;
 
+use common::units::{DueTime, ScheduleId, TimestampMs};
 use scheduler::{ENDED, REDIRECTS, RunPlaces, TimerEntry, TimerKey};
-use storage::{
-    frame::CancelAction,
-    units::{DueTime, ScheduleId, TimestampMs},
-};
+use storage::frame::CancelAction;
 
 use crate::{
     Partition,

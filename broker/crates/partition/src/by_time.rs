@@ -1,7 +1,8 @@
 //! Finds a record by its timestamp.
 
+use common::units::Offset;
 use kafka_compat::records::{Unreadable, first_record_at_or_after};
-use storage::{log::ReadError, units::Offset};
+use storage::log::ReadError;
 use thiserror::Error;
 
 use crate::Partition;

@@ -3,11 +3,11 @@
 
 use std::{collections::BTreeSet, ops::Range, sync::Arc, time::Duration};
 
+use common::units::{DueTime, Offset, ScheduleId, TimestampMs};
 use scheduler::{TimerEntry, TimerKey};
 use storage::{
     frame::{CancelAction, CancelEntry, CancelFrame},
     log::{Frame, Log, Unit},
-    units::{DueTime, Offset, ScheduleId, TimestampMs},
 };
 
 use crate::{

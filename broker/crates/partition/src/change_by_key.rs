@@ -1,14 +1,16 @@
 //! Upserts, pauses, resumes, triggers and cancels the held record of a schedule key. Each change is one unit in the log.
 
 use bytes::Bytes;
+use common::{
+    blocking,
+    units::{DueTime, TimestampMs},
+};
 use kafka_compat::record_headers::{OCCURRENCE_AT, OCCURRENCE_OF};
 use scheduler::TimerEntry;
 use storage::{
-    blocking,
     frame::{CancelAction, FrameError},
     log::AppendError,
     record::{Record, RecordError, RecordRef},
-    units::{DueTime, TimestampMs},
 };
 
 use crate::{

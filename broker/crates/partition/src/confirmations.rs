@@ -3,8 +3,8 @@
 //! A leader that is deposed serves until its lease runs out. It cannot commit an append, but it could answer that a record is a duplicate, or is not
 //! held, after the next leader has changed that. So it sends a number to the replicas, and waits until each member of the ISR has returned it.
 
+use common::units::LeaderEpoch;
 use replication::waits::{self, WaitState};
-use storage::units::LeaderEpoch;
 use tokio::sync::watch;
 
 /// A number that the replicas must return, in a leader epoch.

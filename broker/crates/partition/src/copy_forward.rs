@@ -7,11 +7,11 @@
 
 use std::{collections::BTreeMap, io, sync::atomic::Ordering, time::Duration};
 
+use common::units::{DueTime, Offset, TimestampMs};
 use scheduler::{HoldPlace, Snapshot, StoreError, TimerKey};
 use storage::{
     disk::DiskSpace,
     log::{AppendError, Pinned, Retained, Unit},
-    units::{DueTime, Offset, TimestampMs},
 };
 use thiserror::Error;
 

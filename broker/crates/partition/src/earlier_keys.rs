@@ -1,7 +1,8 @@
 //! Finds out whether a partition still holds a keyed record from before its topic got more partitions. The cancel of such a record can reach another one.
 
+use common::units::TimestampMs;
 use parking_lot::Mutex;
-use storage::{log::Log, units::TimestampMs};
+use storage::log::Log;
 
 use crate::held::{HeldError, HeldRecords, read::Loader};
 

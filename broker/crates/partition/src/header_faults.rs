@@ -2,9 +2,9 @@
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
+use common::units::{DueTime, ScheduleId};
 use kafka_compat::record_headers::SET_ASIDE_DUE;
 use scheduler::TimerKey;
-use storage::units::{DueTime, ScheduleId};
 
 use crate::Partition;
 

@@ -2,9 +2,9 @@
 //!
 //! The times are in memory only. A new leader delivers nothing until a worker has reported.
 
+use common::units::{DueTime, TimestampMs};
 use metadata::AwaitedInbox;
 use parking_lot::Mutex;
-use storage::units::{DueTime, TimestampMs};
 
 /// A job that works delays a delivery by less than this.
 const USUAL_WAIT_MS: i64 = 250;

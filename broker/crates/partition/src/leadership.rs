@@ -5,11 +5,9 @@ use std::sync::{
     atomic::{AtomicBool, AtomicI32, AtomicI64, Ordering::Relaxed},
 };
 
+use common::units::{LeaderEpoch, Offset, TimestampMs};
 use parking_lot::Mutex;
-use storage::{
-    log::{AppendError, Appended, Log, Noted, Offsets, Origin, Role, Unit},
-    units::{LeaderEpoch, Offset, TimestampMs},
-};
+use storage::log::{AppendError, Appended, Log, Noted, Offsets, Origin, Role, Unit};
 
 use crate::{
     OffsetAndEpoch,

@@ -4,11 +4,9 @@
 
 use std::{io, time::Duration};
 
+use common::units::{LeaderEpoch, Offset};
 use replication::waits::{self, WaitState};
-use storage::{
-    log::{AppendError, Log, Offsets},
-    units::{LeaderEpoch, Offset},
-};
+use storage::log::{AppendError, Log, Offsets};
 
 use crate::background::block_on::block_on;
 

@@ -11,12 +11,10 @@ use std::{
     },
 };
 
+use common::units::{LeaderEpoch, Offset, PartitionKey, TimestampMs};
 use parking_lot::RwLock;
 use settings::TopicConfig;
-use storage::{
-    log::{AppendError, FlushPolicy, Log, Needs, Offsets, Retained, RetentionRules, Role},
-    units::{LeaderEpoch, Offset, PartitionKey, TimestampMs},
-};
+use storage::log::{AppendError, FlushPolicy, Log, Needs, Offsets, Retained, RetentionRules, Role};
 use telemetry::TopicMetrics;
 
 use crate::{

@@ -4,12 +4,10 @@
 
 use std::sync::{Arc, atomic::AtomicI64};
 
+use common::units::{LeaderEpoch, PartitionKey};
 use metadata::is_internal;
 use settings::TopicConfig;
-use storage::{
-    log::Log,
-    units::{LeaderEpoch, PartitionKey},
-};
+use storage::log::Log;
 
 use crate::registry::prepare::Preparation;
 

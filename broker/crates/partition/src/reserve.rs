@@ -9,7 +9,8 @@ use std::{
     },
 };
 
-use storage::{disk::DiskSpace, units::TimestampMs};
+use common::units::TimestampMs;
+use storage::disk::DiskSpace;
 
 /// How often the free space is read. Within this time, a disk cannot write as much as the reserve.
 const LOOK_AGAIN_MS: i64 = 100;

@@ -12,6 +12,7 @@
 use std::{collections::BTreeMap, path::PathBuf, sync::Arc};
 
 use bytes::Bytes;
+use common::units::{LeaderEpoch, Offset, PartitionKey, Producer, TimestampMs, TopicId};
 use kafka_compat::{
     record_headers::{DUE_AT, SCHEDULE_ID},
     records::{self, Checked, RecordRules},
@@ -24,7 +25,6 @@ use storage::{
     disk::{Disk, crash::CrashDisk},
     log::{Chunk, FirstBatch, Log, LogOptions, Origin, ReadUpTo, Syncer, SyncerOptions},
     record::Record,
-    units::{LeaderEpoch, Offset, PartitionKey, Producer, TimestampMs, TopicId},
 };
 use telemetry::Metrics;
 use tempfile::TempDir;

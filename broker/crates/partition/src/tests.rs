@@ -4,11 +4,11 @@ mod firing;
 
 use std::sync::Arc;
 
+use common::units::{DueTime, LeaderEpoch, Offset, ScheduleId, TimestampMs};
 use scheduler::{StoreOptions, TimerKey};
 use storage::{
     control::MarkerKind,
     log::{AppendError, Log, LogDescription, Role},
-    units::{DueTime, LeaderEpoch, Offset, ScheduleId, TimestampMs},
 };
 use telemetry::Metrics;
 

@@ -135,7 +135,7 @@ pub async fn serve<H: Handler>(
     stopped: CancellationToken,
 ) {
     let handshakes = Arc::new(Semaphore::new(HANDSHAKES_MAX));
-    let _watched = storage::tasks::watch("listening for other nodes");
+    let _watched = common::tasks::watch("listening for other nodes");
     loop {
         let (stream, address) = tokio::select! {
             biased;

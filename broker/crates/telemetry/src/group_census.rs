@@ -9,7 +9,7 @@ use std::{
     sync::Arc,
 };
 
-use storage::units::Offset;
+use common::units::Offset;
 
 /// The most committed offsets that lag is computed for. That takes some tens of milliseconds.
 const LOOKED_AT_MAX: usize = 100_000;

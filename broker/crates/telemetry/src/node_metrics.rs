@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeSet, HashMap};
 
+use common::units::TopicId;
 use metadata::{Image, JobState, Quorum, ReplayJob};
 use parking_lot::Mutex;
 use prometheus::{GaugeVec, IntCounter, IntGauge, IntGaugeVec};
-use storage::units::TopicId;
 
 use crate::{panics, register::Register, replica_metrics::ReplicaMetrics};
 

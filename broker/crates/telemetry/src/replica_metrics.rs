@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use common::units::TopicId;
 use metadata::Image;
 use prometheus::IntGauge;
-use storage::units::TopicId;
 
 use crate::register::Register;
 

@@ -13,13 +13,13 @@ use std::{
 };
 
 use clap::{Args, Subcommand};
+use common::units::Offset;
 use output::Format;
 use storage::{
     batch::BatchView,
     disk::{Disk, DiskFile, OpenMode, RealDisk},
     frame::{CommandsFrame, ForgetFrame},
     log::{SEGMENT_HEADER_LEN, Scanner, SegmentHeader, is_zero_padding},
-    units::Offset,
 };
 
 /// A command about log files.

@@ -5,13 +5,13 @@ use std::{
     process::ExitCode,
 };
 
+use common::units::Offset;
 use output::Format;
 use serde::Serialize;
 use storage::{
     disk::{Disk, RealDisk},
     frame::{CancelFrame, CommandsFrame, ForgetFrame, HoldFrame},
     log::{ScanItem, ScanStop, SegmentsLeft, missing_front, segments_left},
-    units::Offset,
 };
 
 use super::{SegmentFile, VerifyArgs, segments};

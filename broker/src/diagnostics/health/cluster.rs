@@ -9,9 +9,9 @@ use cluster::{
     ComparisonNeeded, UnjoinedNode,
     layout::{first_without_leader, without_node},
 };
+use common::units::TopicId;
 use metadata::{Image, PartitionState, Topic};
 use replication::partition::{ConfiguredPartition, Nodes};
-use storage::units::TopicId;
 
 use super::{
     Problem, Reason, agreement, certificates, few_replicas, header_faults, held_twice,

@@ -1,11 +1,11 @@
 //! Finds the damaged replicas of a node, and says what happens to them.
 
+use common::units::PartitionKey;
 use data_plane::Broker;
 use metadata::{Image, PartitionState};
 use peers::level::Level;
 use replication::lacking_ids::Lack;
 use settings::topic_config::LOST_IDS;
-use storage::units::PartitionKey;
 
 use super::{Problem, Reason, problem};
 

@@ -50,8 +50,8 @@ pub(super) fn problem_of(image: &Image, reports: &Reports, topic: &Topic) -> Opt
 mod tests {
     use std::collections::BTreeMap;
 
+    use common::units::TopicId;
     use metadata::Command;
-    use storage::units::TopicId;
 
     use super::*;
 

@@ -5,9 +5,9 @@ use std::{
     sync::Arc,
 };
 
+use common::units::{TimestampMs, TopicId};
 use metadata::Image;
 use partition::{Partition, held::read::Loader};
-use storage::units::{TimestampMs, TopicId};
 use twox_hash::XxHash3_64;
 
 use super::{Problem, Reason, problem};

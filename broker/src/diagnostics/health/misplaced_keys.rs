@@ -5,6 +5,7 @@ use std::{
     sync::Arc,
 };
 
+use common::units::{TimestampMs, TopicId};
 use data_plane::{
     Broker,
     key_placements::{KeyCounts, MissedCancel, TopicPlacements, is_checked, partitioners},
@@ -13,7 +14,6 @@ use metadata::{Image, Topic};
 use partition::Partition;
 use serde::{Deserialize, Serialize};
 use settings::topic_config::PARTITIONER;
-use storage::units::{TimestampMs, TopicId};
 
 use super::{Problem, Reason, problem};
 use crate::diagnostics::report::Reports;

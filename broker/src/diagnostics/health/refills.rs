@@ -93,7 +93,7 @@ mod tests {
         image.apply(metadata::Command::CreateTopic {
             level: peers::level::Level::FIRST,
             name: "t".into(),
-            topic_id: storage::units::TopicId::from_u128(1),
+            topic_id: common::units::TopicId::from_u128(1),
             assignments: vec![vec![1, 2, 3]],
             configs: BTreeMap::new(),
         });

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use common::units::TopicId;
 use jobs::forward::{JobStatus, PartitionReport, Report, Worker};
 use metadata::{JobAction, JobRequest, JobSummary, RequestOutcome};
 use proto::admin::v1 as pb;
 use settings::{ForwardOptions, PullOptions};
-use storage::units::TopicId;
 use tonic::Status;
 
 use crate::grpc::{conversions, errors::invalid};

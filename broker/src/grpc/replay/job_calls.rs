@@ -2,6 +2,7 @@
 
 use std::{pin::Pin, sync::Arc, time::Duration};
 
+use common::units::TopicId;
 use data_plane::{Broker, api::in_flight::Accepted, auth::Caller};
 use futures::Stream;
 use jobs::replay::job::{self, JobError};
@@ -9,7 +10,6 @@ use metadata::{JobDeliver, JobSpan, JobSpec, JobState, ReplayJob};
 use prost::Message;
 use proto::admin::v1 as pb;
 use security::acl::{Operation, Resource};
-use storage::units::TopicId;
 use tokio_util::sync::CancellationToken;
 use tonic::{Code, Status};
 

@@ -8,14 +8,13 @@ mod streaming;
 
 use std::{sync::Arc, time::Duration};
 
-use common::MemoryBudget;
+use common::{MemoryBudget, units::TopicId};
 use data_plane::{Broker, capacity::Capacity};
 use futures::stream;
 use jobs::replay::{Form, plan::Plan};
 use metadata::JobState;
 use prost::Message;
 use proto::admin::v1::{self as pb, replay_service_server::ReplayService};
-use storage::units::TopicId;
 use tokio::{runtime::Handle, sync::Semaphore};
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status};

@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
+use common::units::Offset;
 use jobs::replay::{Wanted, error::ReplayError, plan::Span};
 use partition::Partition;
 use proto::admin::v1 as pb;
-use storage::{log::ReadError, units::Offset};
+use storage::log::ReadError;
 use tonic::Status;
 
 use super::status::replay_status;

@@ -6,12 +6,13 @@ use std::{
 };
 
 use bytes::Bytes;
+use common::units::TopicId;
 use futures::{FutureExt, stream};
 use jobs::replay::{Message as EncodedMessage, Replay, Stop, error::ReplayError, plan::Plan};
 use partition::background::pace;
 use prost::Message;
 use proto::admin::v1 as pb;
-use storage::{log::Offsets, units::TopicId};
+use storage::log::Offsets;
 use tokio::{sync::watch, time::timeout};
 use tonic::{
     Code, Status,

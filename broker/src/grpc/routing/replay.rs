@@ -4,11 +4,11 @@
 
 use std::{sync::Arc, time::Duration};
 
+use common::units::TopicId;
 use futures::{FutureExt, future::select_all, stream};
 use jobs::replay::{Token, error::ReplayError, plan::Span};
 use metadata::Image;
 use proto::admin::v1 as pb;
-use storage::units::TopicId;
 use tokio::time::{Instant, timeout_at};
 use tonic::{Code, Status, codegen::http};
 

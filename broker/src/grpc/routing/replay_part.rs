@@ -2,10 +2,10 @@
 
 use std::collections::VecDeque;
 
+use common::units::{Offset, TopicId};
 use jobs::replay::Token;
 use prost::Message;
 use proto::admin::v1 as pb;
-use storage::units::{Offset, TopicId};
 use tonic::{Request, Status, codec::Streaming, metadata::MetadataValue};
 
 use super::Cluster;

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use common::units::{DueTime, ScheduleId};
 use futures::StreamExt;
 use partition::held::firing_order::Position;
 use prost::Message;
 use proto::admin::v1 as pb;
-use storage::units::{DueTime, ScheduleId};
 use tonic::{Status, codegen::http};
 
 use super::{

@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use common::units::ScheduleId;
 use partition::{
     Partition,
     held::{HeldError, read::Loader},
 };
 use proto::admin::v1 as pb;
 use scheduler::TimerKey;
-use storage::units::ScheduleId;
 use tonic::Status;
 
 use super::{Service, blocking::blocking, filter::Filter};

@@ -3,6 +3,7 @@
 use std::{collections::HashSet, sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use common::units::{DueTime, Offset, ScheduleId, TimestampMs, TopicId};
 use data_plane::{Broker, schedule_calls::find_elsewhere};
 use kafka_compat::message_ids::MessageIdHash;
 use metadata::Image;
@@ -14,7 +15,6 @@ use partition::{
 };
 use peers::level::Level;
 use proto::admin::v1::{self as pb, copy_scheduled_messages_request::Source};
-use storage::units::{DueTime, Offset, ScheduleId, TimestampMs, TopicId};
 use tokio::{sync::OwnedSemaphorePermit, task::AbortHandle, time::sleep};
 use tokio_util::sync::CancellationToken;
 use tonic::{Code, Status};

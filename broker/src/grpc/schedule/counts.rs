@@ -2,12 +2,12 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
+use common::units::{DueTime, TimestampMs};
 use data_plane::{Broker, auth::Caller};
 use futures::Stream;
 use partition::{Partition, held::HeldError};
 use proto::admin::v1 as pb;
 use scheduler::TimerKey;
-use storage::units::{DueTime, TimestampMs};
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 

@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
+use common::units::DueTime;
 use data_plane::Broker;
 use jobs::replay::Wanted;
 use kafka_compat::record_headers::SET_ASIDE_DUE;
 use partition::{Partition, held::read::HeldRecord};
 use proto::admin::v1 as pb;
-use storage::{record::Record, units::DueTime};
+use storage::record::Record;
 use tonic::Status;
 
 use crate::grpc::{conversions::optional_wall_ms, errors::invalid, lookup};

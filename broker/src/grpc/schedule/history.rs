@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
+use common::units::ScheduleId;
 use data_plane::Broker;
 use partition::{
     Partition,
     history::{Event, EventKind, History, Subject},
 };
 use proto::{admin::v1 as pb, time::millis};
-use storage::units::ScheduleId;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio_util::sync::CancellationToken;
 use tonic::Status;

@@ -19,6 +19,7 @@ mod searched_page;
 
 use std::{collections::HashMap, pin::Pin, sync::Arc};
 
+use common::units::{DueTime, ScheduleId, TimestampMs};
 use data_plane::Broker;
 use futures::Stream;
 use kafka_compat::record_headers::{DELIVER_BY, SCHEDULE_KEY};
@@ -29,7 +30,6 @@ use partition::held::{
     read::Held,
 };
 use proto::admin::v1::{self as pb, schedule_service_server::ScheduleService};
-use storage::units::{DueTime, ScheduleId, TimestampMs};
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use tonic::{Code, Request, Response, Status};

@@ -2,13 +2,13 @@
 
 use std::{collections::HashMap, sync::Arc};
 
+use common::units::DueTime;
 use kafka_compat::record_headers::{ChronosHeaders, DELIVER_BY};
 use partition::held::{
     HeldError,
     change_request::{Change, ChangeRequest, Outcome},
     read::HeldRecord,
 };
-use storage::units::DueTime;
 use tonic::{Code, Status};
 
 use super::{

@@ -1,6 +1,7 @@
 //! Lists held records in pages, and converts them to messages.
 
 use bytes::Bytes;
+use common::units::{DueTime, ScheduleId};
 use kafka_compat::record_headers::{SET_ASIDE, SET_ASIDE_DUE};
 use partition::held::{
     HeldError,
@@ -9,7 +10,6 @@ use partition::held::{
 };
 use proto::admin::v1 as pb;
 use scheduler::ENDED;
-use storage::units::{DueTime, ScheduleId};
 
 use super::{
     filter::Filter,

@@ -1,6 +1,7 @@
 //! Converts between messages and the headers of recurring schedules. Both APIs use the same parser, and so have the same rules.
 
 use bytes::Bytes;
+use common::units::TimestampMs;
 use kafka_compat::record_headers::{
     ChronosHeaders, DELIVER_AT, HeaderRefused, REPEAT, REPEAT_COUNT, REPEAT_JITTER, REPEAT_MISSED,
     REPEAT_UNTIL, REPEAT_ZONE, SCHEDULE_KEY, first_occurrence,
@@ -8,7 +9,7 @@ use kafka_compat::record_headers::{
 use partition::{Partition, held::read::HeldRecord};
 use proto::admin::v1 as pb;
 use recurrence::{AHEAD_MS, Schedule, Zones};
-use storage::{record::Header, units::TimestampMs};
+use storage::record::Header;
 use tonic::Status;
 
 use super::page::{message, without_large_parts};

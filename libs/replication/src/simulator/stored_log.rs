@@ -6,9 +6,11 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
 use bytes::Bytes;
-use storage::disk::crash::CrashDisk;
-use storage::log::{self as stored, RetentionRules};
-use storage::units;
+use common::units;
+use storage::{
+    disk::crash::CrashDisk,
+    log::{self as stored, RetentionRules},
+};
 
 use super::log::{AppendError, Frame, Log, OutOfRange, ReadUpTo, Role, Unit};
 use super::random::Random;

@@ -3,13 +3,12 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use storage::disk::Disk;
-use storage::disk::crash::CrashDisk;
-use storage::journal::Journal;
-use storage::log::{
-    FlushPolicy, JournalOptions, Log, LogConfig, LogOptions, ManualClock, ManualSyncer,
+use common::units::{Offset, TopicId};
+use storage::{
+    disk::{Disk, crash::CrashDisk},
+    journal::Journal,
+    log::{FlushPolicy, JournalOptions, Log, LogConfig, LogOptions, ManualClock, ManualSyncer},
 };
-use storage::units::{Offset, TopicId};
 
 const NODE: &str = "/data";
 const TOPIC: TopicId = TopicId::from_u128(0x7e57);

@@ -3,11 +3,13 @@
 use std::rc::Rc;
 
 use bytes::Bytes;
-use storage::batch::{ATTR_FIRE, BatchHeader, BatchView, seal_header};
-use storage::frame::{CancelAction, CancelEntry, CancelFrame, Hold, HoldFrame, Holds, UnitHead};
-use storage::log;
-use storage::record::{Record, RecordIter, RecordRef};
-use storage::units::{DueTime, ScheduleId, TimestampMs};
+use common::units::{DueTime, ScheduleId, TimestampMs};
+use storage::{
+    batch::{ATTR_FIRE, BatchHeader, BatchView, seal_header},
+    frame::{CancelAction, CancelEntry, CancelFrame, Hold, HoldFrame, Holds, UnitHead},
+    log,
+    record::{Record, RecordIter, RecordRef},
+};
 
 use super::log::{Frame, Unit};
 use crate::Offset;

@@ -10,6 +10,8 @@ use std::{
     time::Duration,
 };
 
+use common::units::{LeaderEpoch, Offset};
+
 use self::times::AppendMark;
 use super::{
     commit::tail_copies::CopiedBytes,
@@ -24,7 +26,6 @@ use super::{
 use crate::{
     batch::{BatchHeader, HEADER_LEN},
     disk::is_of_place,
-    units::{LeaderEpoch, Offset},
 };
 
 /// What the caller knows of a unit that it appends.

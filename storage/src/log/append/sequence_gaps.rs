@@ -6,6 +6,7 @@
 //! - This log has refused the earlier batch for the moment.
 //! - In a cluster, the earlier batch may have gone to another leader, or may have arrived before this node began to lead.
 
+use common::units::Offset;
 use foldhash::{HashMap, HashSet};
 
 use crate::{
@@ -14,7 +15,6 @@ use crate::{
         error::AppendError,
         state::producers::{Producers, Verdict},
     },
-    units::Offset,
 };
 
 /// The most batches of each kind that are remembered.

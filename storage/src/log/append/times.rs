@@ -23,13 +23,13 @@ use std::{
     sync::Arc,
 };
 
+use common::units::{Offset, TopicId};
 use serde::{Deserialize, Serialize};
 
 use self::mark_file::MarkFile;
 use crate::{
     batch::BatchView,
     disk::{Disk, DiskFile, OpenMode},
-    units::{Offset, TopicId},
 };
 
 /// The file with all marks.

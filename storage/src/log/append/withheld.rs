@@ -8,7 +8,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use crate::units::Offset;
+use common::units::Offset;
 
 /// The sync of a withheld unit waits for those of other logs during a quarter of the time until the unit is shown. With held records due in
 /// many logs this makes 40 rounds of the journal a second instead of 500.

@@ -17,6 +17,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use common::units::{Offset, TopicId};
 use tracing::{error, info, warn};
 
 use super::{
@@ -28,7 +29,6 @@ use crate::{
     disk::Disk,
     journal::{Journal, JournalFile},
     log::log::Log,
-    units::{Offset, TopicId},
 };
 
 /// The journal is created after so many syncs that it would have served.
@@ -184,7 +184,7 @@ pub(super) fn start(queue: Arc<Queue>, options: JournalOptions) -> io::Result<Jo
     std::thread::Builder::new()
         .name("journal".into())
         .spawn(move || {
-            let _watched = crate::tasks::watch("writing the journal");
+            let _watched = common::tasks::watch("writing the journal");
             let file_bytes_max = options.bytes_max / 2;
             if let Some(journal) = journal_of(&queue, options) {
                 JournalWriter::new(queue, journal, file_bytes_max).run();

@@ -24,6 +24,7 @@ use std::{
     time::Duration,
 };
 
+use common::units::{LeaderEpoch, Offset};
 use parking_lot::MutexGuard;
 use tokio::runtime::Handle;
 use tracing::error;
@@ -36,10 +37,7 @@ use super::{
     offsets::{Committed, Offsets},
     segment::open::Segment,
 };
-use crate::{
-    journal::Tail,
-    units::{LeaderEpoch, Offset},
-};
+use crate::journal::Tail;
 
 /// The end of a log when a sync begins. The sync makes everything before it durable.
 #[derive(Debug)]

@@ -8,14 +8,13 @@ use std::{
     time::{Duration, Instant},
 };
 
-use crate::{
-    log::{
-        append::withheld::Withheld,
-        config::{FlushPolicy, LogConfig},
-        offsets::Committed,
-        segment::SEGMENT_HEADER_LEN,
-    },
-    units::Offset,
+use common::units::Offset;
+
+use crate::log::{
+    append::withheld::Withheld,
+    config::{FlushPolicy, LogConfig},
+    offsets::Committed,
+    segment::SEGMENT_HEADER_LEN,
 };
 
 /// The progress of a log's writer.

@@ -18,6 +18,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use common::units::{Offset, TopicId};
 use parking_lot::{Condvar, Mutex};
 use tokio::runtime::Handle;
 use tracing::error;
@@ -28,11 +29,7 @@ use super::{
     durability_notifier::DurabilityNotifier,
     journaling::{self, FullFile, JournalOptions, JournalQueue, JournaledSegments},
 };
-use crate::{
-    disk::filesystem_sync::FilesystemSync,
-    log::log::Log,
-    units::{Offset, TopicId},
-};
+use crate::{disk::filesystem_sync::FilesystemSync, log::log::Log};
 
 /// With fewer logs than this, each log is synced alone.
 const FILESYSTEM_SYNC_LOGS_MIN: usize = 3;
@@ -262,7 +259,7 @@ pub(super) enum Work {
 }
 
 fn run(queue: &Queue) {
-    let _watched = crate::tasks::watch("syncing appends");
+    let _watched = common::tasks::watch("syncing appends");
     while let Some(work) = next(queue) {
         work.run(queue);
     }

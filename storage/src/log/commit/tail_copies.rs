@@ -6,7 +6,7 @@
 
 use std::collections::VecDeque;
 
-use crate::units::Offset;
+use common::units::Offset;
 
 /// Shorter copies are not noted, because a reference would cost more than the bytes.
 const LEN_MIN: u32 = 64;

@@ -2,10 +2,11 @@
 
 use std::collections::HashMap;
 
+use common::units::Offset;
+
 use crate::{
     batch::BatchHeader,
     log::{AbortedTransaction, log::Log},
-    units::Offset,
 };
 
 /// The aborted transactions of a part of a log, by producer id.

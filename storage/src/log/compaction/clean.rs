@@ -2,6 +2,8 @@
 
 use std::{collections::HashMap, io};
 
+use common::units::{Offset, ScheduleId};
+
 use super::{
     Compacted, CompactionHooks, CompactionRules, KeyMap,
     aborted::AbortedTransactions,
@@ -15,7 +17,6 @@ use crate::{
     frame::{Command, CommandsFrame, HoldFrame, Holds, UnitHead},
     log::{ReadError, ScanItem, state::producers::Producers},
     record::RecordRef,
-    units::{Offset, ScheduleId},
 };
 
 /// Decides which records stay, and rewrites batches that lose some of theirs.

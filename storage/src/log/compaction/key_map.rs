@@ -2,9 +2,8 @@
 
 use std::hash::{BuildHasher, RandomState};
 
+use common::units::Offset;
 use siphasher::sip128::SipHasher13;
-
-use crate::units::Offset;
 
 /// Bytes of memory that a key takes at most, since a table is at least three quarters full.
 pub const BYTES_PER_KEY: usize = 21;

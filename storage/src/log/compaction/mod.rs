@@ -32,6 +32,7 @@ mod swap;
 use std::{collections::HashMap, io, sync::Arc};
 
 use bytes::Bytes;
+use common::units::{DueTime, Offset, ScheduleId};
 
 pub use self::key_map::BYTES_PER_KEY;
 use self::{
@@ -50,11 +51,7 @@ use super::{
         scan::{ScanStop, Scanner},
     },
 };
-use crate::{
-    batch::BatchView,
-    record::RecordRef,
-    units::{DueTime, Offset, ScheduleId},
-};
+use crate::{batch::BatchView, record::RecordRef};
 
 /// The settings of a compaction.
 #[derive(Clone, Copy, Debug, PartialEq)]

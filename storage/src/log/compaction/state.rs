@@ -2,13 +2,13 @@
 
 use std::{io, path::Path};
 
+use common::units::Offset;
 use serde::{Deserialize, Serialize};
 
 use crate::{
     checkpoint,
     disk::{Disk, read_all},
     sealed,
-    units::Offset,
 };
 
 const FILE: &str = "meta/compaction.json";

@@ -6,6 +6,8 @@ use std::{
     sync::Arc,
 };
 
+use common::units::Offset;
+
 use super::{
     Closed,
     output::{CLEANED, header_of},
@@ -18,7 +20,6 @@ use crate::{
         retention,
         segment::{file_name, open::Segment},
     },
-    units::Offset,
 };
 
 impl Log {

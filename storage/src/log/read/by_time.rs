@@ -2,6 +2,8 @@
 
 use std::{io, ops::ControlFlow, sync::Arc};
 
+use common::units::Offset;
+
 use super::{frames::verify_offsets, header_at, limit, load};
 use crate::{
     batch::{BatchHeader, BatchView},
@@ -11,7 +13,6 @@ use crate::{
         log::Log,
         segment::open::Segment,
     },
-    units::Offset,
 };
 
 impl Log {

@@ -1,7 +1,9 @@
 //! Estimates the size of a range of a log from its indexes, without reading the log.
 
+use common::units::Offset;
+
 use super::records_left::count_from;
-use crate::{log::log::Log, units::Offset};
+use crate::log::log::Log;
 
 /// An estimate of what consumers get from a range.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

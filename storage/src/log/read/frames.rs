@@ -2,6 +2,7 @@
 //! that the index has, and from the frames in between.
 
 use bytes::Bytes;
+use common::units::Offset;
 
 use super::{corrupt, header_with_body_at, load, parse_header, verify_base};
 use crate::{
@@ -11,7 +12,6 @@ use crate::{
         error::ReadError,
         segment::{SEGMENT_HEADER_LEN, open::Segment},
     },
-    units::Offset,
 };
 
 /// If two index entries are at most this far apart, the frames between them are small. One read of all costs less than one for each header.

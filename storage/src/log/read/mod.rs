@@ -14,6 +14,7 @@ pub(super) mod walk;
 use std::{ops::ControlFlow, sync::Arc};
 
 use bytes::Bytes;
+use common::units::Offset;
 
 use self::frames::{Frames, LocatedFrame, next_base, verify_offsets};
 pub use self::{
@@ -31,7 +32,6 @@ use super::{
 use crate::{
     batch::{BatchHeader, BatchView, HEADER_LEN},
     frame::UnitHead,
-    units::Offset,
 };
 
 /// The frames that a reader gets.

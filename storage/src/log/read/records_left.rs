@@ -1,10 +1,9 @@
 //! Counts the records between offsets and the visible end. The indexes have the counts; batch headers are read only around an offset.
 
+use common::units::Offset;
+
 use super::header_at;
-use crate::{
-    log::{log::Log, segment::open::Segment},
-    units::Offset,
-};
+use crate::log::{log::Log, segment::open::Segment};
 
 /// The most headers that are read for one offset. An index interval of the default size has fewer batches.
 const HEADERS_MAX: usize = 128;

@@ -3,8 +3,9 @@
 use std::{io, ops::Range, sync::Arc, time::Instant};
 
 use bytes::Bytes;
+use common::units::Offset;
 
-use crate::{disk::DiskFile, log::segment::open::Segment, units::Offset};
+use crate::{disk::DiskFile, log::segment::open::Segment};
 
 /// A part of a segment file.
 #[derive(Clone, Debug)]

@@ -10,6 +10,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use common::units::Offset;
 
 use super::{ReadResult, corrupt, frames::Sequence, header_at, limit, load, verify_base};
 use crate::{
@@ -24,7 +25,6 @@ use crate::{
         },
         state::leader_epochs::LeaderEpochs,
     },
-    units::Offset,
 };
 
 /// Damage that a scrub found.

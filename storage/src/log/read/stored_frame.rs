@@ -7,13 +7,13 @@ use std::{
 };
 
 use bytes::Bytes;
+use common::units::Offset;
 
 use super::frames::search_start;
 use crate::{
     batch::{BatchHeader, HEADER_LEN},
     frame::HOLD_HEAD_LEN,
     log::{commit::tail_copies::SegmentPlace, error::ReadError, log::Log, segment::open::Segment},
-    units::Offset,
 };
 
 /// A frame in a segment file, whose checksum is not verified. Its segment can be removed while it exists.

@@ -7,6 +7,7 @@
 use std::{cmp::Ordering, io, ops::Range};
 
 use bytes::{Buf, Bytes};
+use common::units::ScheduleId;
 use thiserror::Error;
 
 use super::StoredFrame;
@@ -17,7 +18,6 @@ use crate::{
     },
     log::commit::tail_copies::SegmentPlace,
     record::RecordRef,
-    units::ScheduleId,
 };
 
 /// The number of entries in one read, if records are read in order.

@@ -2,15 +2,14 @@
 
 use std::{ops::ControlFlow, sync::Arc};
 
+use common::units::Offset;
+
 use super::{corrupt, limit};
-use crate::{
-    log::{
-        error::ReadError,
-        log::Log,
-        offsets::Committed,
-        segment::scan::{ScanItem, ScanStop, Scanner},
-    },
-    units::Offset,
+use crate::log::{
+    error::ReadError,
+    log::Log,
+    offsets::Committed,
+    segment::scan::{ScanItem, ScanStop, Scanner},
 };
 
 /// When a unit was appended. The log knows that it was between two marks, and before the creation of the next segment.

@@ -5,6 +5,7 @@
 
 use std::{io, path::Path, sync::Arc};
 
+use common::units::Offset;
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -16,7 +17,6 @@ use crate::{
         state::{leader_epochs::LeaderEpochs, producers::Producers},
     },
     sealed,
-    units::Offset,
 };
 
 /// The position where recovery can start.

@@ -5,6 +5,8 @@ use std::{
     sync::{Arc, OnceLock, atomic::Ordering::Relaxed},
 };
 
+use common::{parallel::for_each_parallel, units::Offset};
+
 use super::checkpoint_file::{self, Captured, Checkpoint};
 use crate::{
     checkpoint,
@@ -17,8 +19,6 @@ use crate::{
             open::Segment,
         },
     },
-    parallel::for_each_parallel,
-    units::Offset,
 };
 
 /// The number of closed segments whose indexes are written at the same time. Each needs up to six syncs, and a stop waits for them.

@@ -20,6 +20,7 @@ pub(crate) mod unreplayed;
 
 use std::{cell::LazyCell, sync::Arc};
 
+use common::units::Offset;
 use parking_lot::{Mutex, RwLock};
 use tracing::{info, warn};
 
@@ -49,7 +50,7 @@ use super::{
     },
     state::{LogState, producers::Producers},
 };
-use crate::{batch::BatchView, checkpoint, record::RecordRef, units::Offset};
+use crate::{batch::BatchView, checkpoint, record::RecordRef};
 
 /// What recovery did when the log was opened.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -5,31 +5,29 @@ use std::sync::{
     atomic::{AtomicI64, AtomicU32, AtomicU64},
 };
 
+use common::units::Offset;
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::watch;
 
 use super::{Recovered, RecoveryReport};
-use crate::{
-    log::{
-        append::{
-            sequence_gaps::SequenceGaps,
-            times::{AppendTimes, LogFiles},
-        },
-        commit::{progress::Progress, tail_copies::TailCopies},
-        compaction::compacted_to,
-        error::OpenError,
-        log::{Log, LogOptions, Status, Writer},
-        offsets::{Committed, Offsets},
-        recovery,
-        replication::{leadership::REPLICA_TIMEOUT_MIN, uncommitted_units::UncommittedUnits},
-        segment::{
-            SEGMENT_HEADER_LEN,
-            open::Segment,
-            preallocation::{self, Preallocation},
-        },
-        state::{message_ids::MessageIdNote, transactions::TransactionStart},
+use crate::log::{
+    append::{
+        sequence_gaps::SequenceGaps,
+        times::{AppendTimes, LogFiles},
     },
-    units::Offset,
+    commit::{progress::Progress, tail_copies::TailCopies},
+    compaction::compacted_to,
+    error::OpenError,
+    log::{Log, LogOptions, Status, Writer},
+    offsets::{Committed, Offsets},
+    recovery,
+    replication::{leadership::REPLICA_TIMEOUT_MIN, uncommitted_units::UncommittedUnits},
+    segment::{
+        SEGMENT_HEADER_LEN,
+        open::Segment,
+        preallocation::{self, Preallocation},
+    },
+    state::{message_ids::MessageIdNote, transactions::TransactionStart},
 };
 
 /// The state of a log that was read from the disk.

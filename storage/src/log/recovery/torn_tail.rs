@@ -6,6 +6,7 @@ use std::{
     sync::atomic::Ordering::Relaxed,
 };
 
+use common::units::Offset;
 use tracing::warn;
 
 use super::RecoveryReport;
@@ -20,7 +21,6 @@ use crate::{
             scan::{Scanner, has_lost_sector, valid_batch_after},
         },
     },
-    units::Offset,
 };
 
 /// Of a larger torn tail, only an empty file is kept.

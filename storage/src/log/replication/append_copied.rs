@@ -3,6 +3,7 @@
 use std::io::{self, IoSlice};
 
 use bytes::Bytes;
+use common::units::{LeaderEpoch, Offset};
 
 use super::{description::LogDescription, role::Role};
 use crate::{
@@ -17,7 +18,6 @@ use crate::{
         recovery::oldest_of,
         segment::scan::{ScanItem, ScanStop, Scanner},
     },
-    units::{LeaderEpoch, Offset},
 };
 
 impl Log {

@@ -3,6 +3,7 @@
 use std::{io, sync::Arc};
 
 use bytes::Bytes;
+use common::units::{LeaderEpoch, Offset};
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -19,7 +20,6 @@ use crate::{
         read::{corrupt, header_at},
         segment::open::Segment,
     },
-    units::{LeaderEpoch, Offset},
 };
 
 /// Distinguishes a unit from one that has replaced it. Backups store it.

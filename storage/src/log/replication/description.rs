@@ -5,12 +5,10 @@
 
 use std::io;
 
+use common::units::{LeaderEpoch, Offset};
 use serde::{Deserialize, Serialize};
 
-use crate::{
-    log::{append::times::AppendMark, log::Log, offsets::Committed},
-    units::{LeaderEpoch, Offset},
-};
+use crate::log::{append::times::AppendMark, log::Log, offsets::Committed};
 
 /// The description of a log. Nodes send it to each other, so its names must not change. Releases of level 1 send only the log start, `replicated_to`
 /// and `message_ids`; the defaults of the other fields assume nothing.

@@ -10,12 +10,13 @@ use std::{
     sync::atomic::Ordering::Relaxed,
 };
 
+use common::units::{LeaderEpoch, Offset};
+
 use crate::{
     batch::{BatchHeader, BatchView},
     disk::{Disk, OpenMode, read_all},
     log::log::{Log, Writer},
     sealed,
-    units::{LeaderEpoch, Offset},
 };
 
 const FILE: &str = "meta/epochs.json";

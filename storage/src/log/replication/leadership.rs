@@ -5,15 +5,14 @@
 
 use std::{sync::atomic::Ordering::Relaxed, time::Duration};
 
+use common::units::{LeaderEpoch, Offset};
+
 use super::role::Role;
-use crate::{
-    log::{
-        append::sequence_gaps::SequenceGaps,
-        error::AppendError,
-        log::{Log, Status, Writer},
-        offsets::Offsets,
-    },
-    units::{LeaderEpoch, Offset},
+use crate::log::{
+    append::sequence_gaps::SequenceGaps,
+    error::AppendError,
+    log::{Log, Status, Writer},
+    offsets::Offsets,
 };
 
 /// Other replicas usually sync the log's end as fast as this node does.

@@ -2,6 +2,7 @@
 
 use std::{io, mem, ops::Range, sync::Arc};
 
+use common::units::Offset;
 use tokio::sync::watch;
 
 use crate::{
@@ -13,7 +14,6 @@ use crate::{
         read::{Chunk, FileSlice, ReadResult, corrupt, header_at, load, verify_base},
         segment::open::Segment,
     },
-    units::Offset,
 };
 
 /// A unit in a segment.

@@ -15,20 +15,18 @@ use std::{
     sync::Arc,
 };
 
+use common::units::Offset;
 use thiserror::Error;
 
 use super::{read::find_unit, role::Role};
-use crate::{
-    log::{
-        commit::sync_error,
-        error::{AppendError, OpenError, ReadError, io_at},
-        log::{Log, LogOptions, Writer},
-        offsets::{Committed, Offsets},
-        recovery::{self, Recovered, RecoveryReport, Start, checkpoint_file, open::Opened},
-        retention::{self, log_start::LogStart},
-        segment::{SegmentHeader, files::SegmentFile, open::Segment},
-    },
-    units::Offset,
+use crate::log::{
+    commit::sync_error,
+    error::{AppendError, OpenError, ReadError, io_at},
+    log::{Log, LogOptions, Writer},
+    offsets::{Committed, Offsets},
+    recovery::{self, Recovered, RecoveryReport, Start, checkpoint_file, open::Opened},
+    retention::{self, log_start::LogStart},
+    segment::{SegmentHeader, files::SegmentFile, open::Segment},
 };
 
 /// Why a log was not truncated.

@@ -5,13 +5,14 @@ use std::{
     sync::Arc,
 };
 
+use common::units::Offset;
+
 use crate::{
     disk::OpenMode,
     log::{
         log::Log,
         segment::{SEGMENT_HEADER_LEN, open::Segment},
     },
-    units::Offset,
 };
 
 const PREFIX: &str = "truncated-";

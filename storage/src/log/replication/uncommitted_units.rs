@@ -4,8 +4,9 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
+use common::units::Offset;
 
-use crate::{log::unit::Unit, units::Offset};
+use crate::log::unit::Unit;
 
 /// The most bytes of all copies of a log.
 const BYTES_MAX: usize = 32 << 10;

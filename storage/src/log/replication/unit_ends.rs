@@ -2,15 +2,14 @@
 
 use std::collections::VecDeque;
 
-use crate::{
-    log::{
-        config::LogConfig,
-        offsets::Committed,
-        recovery::checkpoint_file::Checkpoint,
-        segment::{SEGMENT_HEADER_LEN, index::SegmentIndex},
-        state::LogState,
-    },
-    units::Offset,
+use common::units::Offset;
+
+use crate::log::{
+    config::LogConfig,
+    offsets::Committed,
+    recovery::checkpoint_file::Checkpoint,
+    segment::{SEGMENT_HEADER_LEN, index::SegmentIndex},
+    state::LogState,
 };
 
 /// The end of what is known to be committed, and the ends of units behind it.

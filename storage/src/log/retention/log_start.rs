@@ -10,6 +10,7 @@ use std::{
     path::Path,
 };
 
+use common::units::Offset;
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -22,7 +23,6 @@ use crate::{
         segment::{files::SegmentFile, open::Segment},
     },
     sealed,
-    units::Offset,
 };
 
 const FILE: &str = "meta/log_start.json";

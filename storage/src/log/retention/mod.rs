@@ -17,6 +17,8 @@ use std::{
     sync::Arc,
 };
 
+use common::units::Offset;
+
 use self::{
     log_start::LogStart,
     rules::{HIDDEN_SHARE, RetentionRules, SegmentFacts, removable_counts},
@@ -26,7 +28,7 @@ use super::{
     log::{DeletedFile, Log, Status},
     segment::{SEGMENT_HEADER_LEN, file_name, first_offset_of, open::Segment, roll::UNFINISHED},
 };
-use crate::{checkpoint, disk::Disk, units::Offset};
+use crate::{checkpoint, disk::Disk};
 
 /// The end of the file name of a removed segment.
 pub(super) const DELETED: &str = ".deleted";

@@ -1,6 +1,6 @@
 //! Decides which segments retention removes.
 
-use crate::units::Offset;
+use common::units::Offset;
 
 /// All frames of a log may take this many times `retention.bytes`. A delivered record is in the log twice: held, hidden; and fired, visible.
 pub(super) const HIDDEN_SHARE: u64 = 2;

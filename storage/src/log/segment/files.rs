@@ -6,6 +6,8 @@ use std::{
     sync::Arc,
 };
 
+use common::units::Offset;
+
 use super::{SEGMENT_HEADER_LEN, SegmentHeader, first_offset_of, is_half_made, open::Segment};
 use crate::{
     disk::{Disk, DiskFile, OpenMode},
@@ -13,7 +15,6 @@ use crate::{
         error::{OpenError, io_at},
         log::LogOptions,
     },
-    units::Offset,
 };
 
 /// A segment file with a valid header.

@@ -17,10 +17,11 @@
 mod record_counts;
 
 use bytes::{Buf, BufMut};
+use common::units::Offset;
 
 use self::record_counts::RecordCounts;
 use super::{SEGMENT_HEADER_LEN, recent_batches::RecentBatches};
-use crate::{batch::BatchHeader, log::state::transactions::AbortedTransaction, units::Offset};
+use crate::{batch::BatchHeader, log::state::transactions::AbortedTransaction};
 
 const INDEX_MAGIC: &[u8; 8] = b"CRNIDX1\0";
 const FRAMES_MAGIC: &[u8; 8] = b"CRNFRM2\0";

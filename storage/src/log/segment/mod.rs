@@ -26,11 +26,9 @@ pub(super) mod scan;
 use std::io;
 
 use bytes::{Buf, BufMut};
+use common::units::{Offset, TopicId};
 
-use crate::{
-    disk::DiskFile,
-    units::{Offset, TopicId},
-};
+use crate::disk::DiskFile;
 
 /// Bytes before the first batch.
 pub const SEGMENT_HEADER_LEN: usize = 64;

@@ -9,13 +9,11 @@ use std::{
     },
 };
 
+use common::units::Offset;
 use parking_lot::{Mutex, RwLock};
 
 use super::{fresh_tail::FreshTail, index::SegmentIndex};
-use crate::{
-    disk::{DiskFile, is_of_place},
-    units::Offset,
-};
+use crate::disk::{DiskFile, is_of_place};
 
 /// A damaged part of a segment.
 #[derive(Clone, Debug, PartialEq, Eq)]

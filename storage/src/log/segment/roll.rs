@@ -5,11 +5,11 @@ use std::{
     sync::Arc,
 };
 
+use common::{blocking, units::Offset};
 use parking_lot::{Mutex, RwLock};
 
 use super::{SEGMENT_HEADER_LEN, SegmentHeader, file_name, index::SegmentIndex, open::Segment};
 use crate::{
-    blocking,
     disk::{Disk, OpenMode},
     log::{
         commit::{failed_sync, sync_error},
@@ -17,7 +17,6 @@ use crate::{
         error::AppendError,
         log::{Log, Writer},
     },
-    units::Offset,
 };
 
 /// A segment has no more offsets than this, as in Kafka: its index has 32 bits for them. A small segment can reach it, since a hidden frame of

@@ -3,12 +3,12 @@
 use std::{io, sync::Arc};
 
 use bytes::{Bytes, BytesMut};
+use common::units::Offset;
 
 use crate::{
     batch::{BatchHeader, BatchView, HEADER_LEN},
     disk::DiskFile,
     frame::UnitHead,
-    units::Offset,
 };
 
 /// Bytes read ahead.

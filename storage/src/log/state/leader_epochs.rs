@@ -1,11 +1,9 @@
 //! Where each leader epoch begins (KIP-101), derived from the epochs in batches.
 
+use common::units::{LeaderEpoch, Offset};
 use serde::{Deserialize, Serialize};
 
-use crate::{
-    batch::{BatchHeader, BatchView},
-    units::{LeaderEpoch, Offset},
-};
+use crate::batch::{BatchHeader, BatchView};
 
 /// Leader epochs in order, each with its first offset.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering::AcqRel};
 
-use crate::units::Offset;
+use common::units::Offset;
 
 /// The offset that stands for none.
 pub(crate) const NONE: i64 = -1;

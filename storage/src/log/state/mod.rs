@@ -9,6 +9,7 @@ pub(super) mod producers;
 pub(super) mod transactions;
 
 use bytes::Bytes;
+use common::units::{LeaderEpoch, Offset};
 
 use self::{
     leader_epochs::LeaderEpochs,
@@ -16,12 +17,7 @@ use self::{
     transactions::{AbortedTransaction, TransactionStart},
 };
 use super::segment::index::SegmentIndex;
-use crate::{
-    batch::BatchHeader,
-    control::Marker,
-    frame,
-    units::{LeaderEpoch, Offset},
-};
+use crate::{batch::BatchHeader, control::Marker, frame};
 
 /// The state of a log at its end.
 #[derive(Clone, Debug, Default)]

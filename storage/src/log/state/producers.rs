@@ -4,6 +4,7 @@
 
 use std::collections::VecDeque;
 
+use common::units::Offset;
 use foldhash::HashMap;
 use serde::{Deserialize, Serialize};
 
@@ -13,7 +14,6 @@ use crate::{
     control::{Marker, MarkerKind},
     log::{error::AppendError, unit::Origin},
     sealed::ordered,
-    units::Offset,
 };
 
 const BATCHES_KEPT: usize = 5;

@@ -4,13 +4,13 @@
 
 use std::collections::{BTreeMap, HashMap};
 
+use common::units::Offset;
 use serde::{Deserialize, Serialize};
 
 use crate::{
     batch::BatchHeader,
     log::{error::AppendError, unit::Origin},
     sealed::ordered,
-    units::Offset,
 };
 
 /// The position of a unit. If the unit is the first one of a transaction, this is the transaction's start.

@@ -1,5 +1,7 @@
 //! Tests of transactions that have only hidden frames: their markers do not move the visible end.
 
+use common::units::Producer;
+
 use super::{
     transactions::{marker, read_committed, send},
     *,
@@ -8,7 +10,6 @@ use crate::{
     batch::ATTR_TRANSACTIONAL,
     control::MarkerKind::{self, Abort, Commit},
     log::{Noted, Origin},
-    units::Producer,
 };
 
 const PRODUCER: i64 = 1;

@@ -44,8 +44,10 @@ mod withheld;
 mod workload;
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use bytes::Bytes;
+use common::units::{DueTime, LeaderEpoch, Offset, ScheduleId, TimestampMs, TopicId};
 
 use super::{
     Appended, FlushPolicy, Frame, Log, LogConfig, LogOptions, OpenError, ReadUpTo, RecoveryReport,
@@ -56,9 +58,7 @@ use crate::{
     disk::{Disk, crash::CrashDisk},
     frame::{CancelAction, CancelEntry, CancelFrame, Hold, Holds},
     record::{Record, RecordIter, RecordRef},
-    units::{DueTime, LeaderEpoch, Offset, ScheduleId, TimestampMs, TopicId},
 };
-use std::sync::Arc;
 
 const TOPIC: TopicId = TopicId::from_u128(0x7e57);
 const EPOCH: LeaderEpoch = LeaderEpoch(5);

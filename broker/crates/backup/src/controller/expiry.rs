@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use storage::units::TimestampMs;
+use common::units::TimestampMs;
 use tokio::time::Instant;
 use tracing::info;
 

@@ -5,8 +5,8 @@ mod expiry;
 use std::{mem, time::Duration};
 
 use anyhow::{bail, ensure};
+use common::units::TimestampMs;
 use metadata::KnownGeneration;
-use storage::units::TimestampMs;
 use tracing::{info, warn};
 
 use self::expiry::Expiry;

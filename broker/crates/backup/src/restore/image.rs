@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
+use common::units::LeaderEpoch;
 use metadata::{Command, Endpoints, Image, JobState, PartitionState};
 use peers::{Restore, level::Level};
 use settings::{
     Config, DEFAULT_REPLICAS, DELIVERIES_PAUSED, MIN_INSYNC, RESTORE_PENDING, SettingValues,
     find_key,
 };
-use storage::units::LeaderEpoch;
 
 use crate::generation::Generation;
 

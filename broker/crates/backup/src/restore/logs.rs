@@ -4,6 +4,7 @@ use std::{collections::HashMap, sync::Arc};
 
 use anyhow::Context;
 use bytes::Bytes;
+use common::units::{LeaderEpoch, Offset, PartitionKey, Producer, TimestampMs};
 use metadata::Image;
 use storage::{
     control::{Marker, MarkerKind},
@@ -13,7 +14,6 @@ use storage::{
         FlushPolicy, Log, LogConfig, LogDescription, LogOptions, Noted, Origin, Role, Syncer,
         SyncerOptions, Unit,
     },
-    units::{LeaderEpoch, Offset, PartitionKey, Producer, TimestampMs},
 };
 
 use crate::format::{Chain, Piece};

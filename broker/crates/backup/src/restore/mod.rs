@@ -9,10 +9,10 @@ mod pieces;
 use std::collections::BTreeMap;
 
 use anyhow::{Context, bail, ensure};
+use common::units::{LeaderEpoch, Offset, PartitionKey, TimestampMs};
 use metadata::{StoppedMetadata, leader_epochs};
 use peers::Restore;
 use settings::{Config, SettingValues};
-use storage::units::{LeaderEpoch, Offset, PartitionKey, TimestampMs};
 use uuid::Uuid;
 
 pub use self::pieces::Damage;

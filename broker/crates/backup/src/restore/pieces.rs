@@ -7,8 +7,8 @@ use std::{
 
 use anyhow::ensure;
 use bytes::Bytes;
+use common::units::Offset;
 use futures::{StreamExt, stream};
-use storage::units::Offset;
 
 use super::Plan;
 use crate::{

@@ -6,14 +6,12 @@ mod store;
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use common::units::{LeaderEpoch, Offset, PartitionKey, TimestampMs, TopicId};
 use metadata::{Command, Image, KnownGeneration};
 use object_store::memory::InMemory;
 use parking_lot::Mutex;
 use peers::level::Level;
-use storage::{
-    log::LogDescription,
-    units::{LeaderEpoch, Offset, PartitionKey, TimestampMs, TopicId},
-};
+use storage::log::LogDescription;
 
 use self::store::FaultyStore;
 use crate::{

@@ -150,8 +150,8 @@ impl Candidates {
 
 #[cfg(test)]
 mod tests {
+    use common::units::TopicId;
     use metadata::{ClusterChange, Command, PartitionChange, PartitionState};
-    use storage::units::TopicId;
 
     use super::*;
 

@@ -140,8 +140,8 @@ fn differences(before: &PartitionState, after: &PartitionState) -> Vec<Change> {
 mod tests {
     use std::collections::BTreeSet;
 
+    use common::units::TopicId;
     use metadata::Command;
-    use storage::units::TopicId;
 
     use super::*;
     use crate::controller::decisions::Draft;

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use common::units::TopicId;
 use metadata::{Broker, ClusterChange, Image, Member, PartitionChange, PartitionState, Topic};
 use peers::level::Level;
 use replication::{
@@ -12,7 +13,6 @@ use replication::{
     partition::{ConfiguredPartition, Nodes},
     repair,
 };
-use storage::units::TopicId;
 
 /// A partition: its topic and its index.
 pub type PartitionId = (TopicId, i32);

@@ -157,8 +157,8 @@ fn ending_epochs(image: &Image, change: &ClusterChange) -> BTreeMap<i32, Vec<Lea
 
 #[cfg(test)]
 mod tests {
+    use common::units::TopicId;
     use metadata::Command;
-    use storage::units::TopicId;
 
     use super::*;
     use crate::controller::decisions::Draft;

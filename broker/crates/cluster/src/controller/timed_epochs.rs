@@ -1,8 +1,8 @@
 //! Lets leader epochs follow the clock. Clients ignore an epoch below one that they know, and restored metadata lacks the latest ones (ADR 30).
 
+use common::units::TimestampMs;
 use metadata::{ClusterChange, Image, leader_epochs};
 use peers::level::Level;
-use storage::units::TimestampMs;
 
 /// Raises the new leader epochs of a change to that of the current time.
 pub(super) fn raise(change: &mut ClusterChange, image: &Image, now: TimestampMs) {

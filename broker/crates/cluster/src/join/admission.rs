@@ -65,8 +65,8 @@ pub(crate) fn may_leave_isr(
 mod tests {
     use std::sync::Arc;
 
+    use common::units::TopicId;
     use metadata::{CONSUMER_OFFSETS, Command};
-    use storage::units::TopicId;
 
     use super::*;
     use crate::controller::decisions::Draft;

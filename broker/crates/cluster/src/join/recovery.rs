@@ -220,8 +220,8 @@ fn keep_only(partition: &mut PartitionState, node: i32) {
 mod tests {
     use std::collections::BTreeMap;
 
+    use common::units::TopicId;
     use metadata::Command;
-    use storage::units::TopicId;
 
     use super::*;
     use crate::join::admission;

@@ -61,7 +61,7 @@ pub(crate) async fn run(
                     broker_epoch,
                 };
                 tasks.spawn(async move {
-                    let _watched = storage::tasks::watch("sending heartbeats");
+                    let _watched = common::tasks::watch("sending heartbeats");
                     tokio::select! {
                         () = beat(&member, &metadata, &target) => {}
                         () = send_large_calls(&member, &target) => {}

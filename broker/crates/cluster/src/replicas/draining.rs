@@ -2,9 +2,9 @@
 
 use std::sync::{Arc, atomic::Ordering::SeqCst};
 
+use common::units::PartitionKey;
 use metadata::Image;
 use partition::{OffsetAndEpoch, wait_for_workers};
-use storage::units::PartitionKey;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::{ReplicaManager, leading::LedPartition, messages::LeaderEpochOf};

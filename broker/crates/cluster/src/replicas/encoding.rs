@@ -169,15 +169,13 @@ fn compact(head: &impl Serialize, body: Bytes) -> Result<Payload, String> {
 mod tests {
     use std::time::Duration;
 
+    use common::units::{LeaderEpoch, Offset, TopicId};
     use replication::{
         epochs::EpochEnd,
         fetch::{Ack, FetchOutcome, FetchRefusal, FetchRequest, FetchResponse},
     };
     use serde_json::Value;
-    use storage::{
-        log::AppendMark,
-        units::{LeaderEpoch, Offset, TopicId},
-    };
+    use storage::log::AppendMark;
 
     use super::{
         super::messages::{AckCall, FetchCall, KnownOffsets},

@@ -4,6 +4,10 @@ use std::{pin::pin, sync::Arc, time::Duration};
 
 use anyhow::{Context, anyhow, bail, ensure};
 use bytes::Bytes;
+use common::{
+    blocking,
+    units::{Offset, PartitionKey},
+};
 use metadata::{Image, Metadata};
 use partition::{Registry, Replica};
 use peers::{Peer, level::Level};
@@ -13,11 +17,7 @@ use replication::{
     push::Position,
     repair,
 };
-use storage::{
-    blocking,
-    log::{Log, LogDescription, Role},
-    units::{Offset, PartitionKey},
-};
+use storage::log::{Log, LogDescription, Role};
 use tokio::time::Instant;
 use tracing::{debug, error, info, warn};
 

@@ -7,13 +7,13 @@ use std::{
 };
 
 use anyhow::Context;
+use common::{blocking::run_in_place, units::PartitionKey};
 use partition::{
     Replica,
     message_ids::{IdPage, PageRequest},
 };
 use peers::{CallError, Kind, Payload, Purpose, json, split_head, with_head};
 use serde::{Deserialize, Serialize};
-use storage::{blocking::run_in_place, units::PartitionKey};
 use tokio::time::{Instant, sleep, sleep_until};
 use tracing::{debug, info, warn};
 

@@ -6,11 +6,12 @@
 use std::sync::atomic::Ordering::Relaxed;
 
 use anyhow::{Context, ensure};
+use common::units::PartitionKey;
 use metadata::Image;
 use partition::{Registry, Replica, Slot};
 use peers::level::Level;
 use replication::lacking_ids::expiry;
-use storage::{log::LogDescription, units::PartitionKey};
+use storage::log::LogDescription;
 
 /// The reported time is this much later than necessary, since the leader removes more records while the report is under way.
 const MARGIN_MS: i64 = 10_000;

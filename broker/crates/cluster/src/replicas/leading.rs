@@ -2,6 +2,10 @@
 
 use std::{cmp::Reverse, collections::BTreeMap, ops::ControlFlow, sync::Arc, time::Duration};
 
+use common::{
+    blocking,
+    units::{LeaderEpoch, Offset},
+};
 use parking_lot::{Mutex, MutexGuard};
 use partition::{OffsetAndEpoch, Partition};
 use replication::{
@@ -11,10 +15,6 @@ use replication::{
     isr_change::{IsrProposal, IsrRefusal},
     partition::{ConfiguredPartition, Nodes},
     takeover::Takeover,
-};
-use storage::{
-    blocking,
-    units::{LeaderEpoch, Offset},
 };
 use tokio::{
     sync::Notify,

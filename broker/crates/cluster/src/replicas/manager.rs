@@ -9,6 +9,7 @@ use std::{
     time::Duration,
 };
 
+use common::units::{Offset, PartitionKey, TopicId};
 use futures::future::BoxFuture;
 use metadata::{Image, Metadata, PartitionState};
 use parking_lot::{Mutex, RwLock};
@@ -22,7 +23,6 @@ use replication::{
     repair::must_replace,
 };
 use settings::{ClusterConfig, ClusterTimeouts, LiveConfig};
-use storage::units::{Offset, PartitionKey, TopicId};
 use tokio::{
     sync::{Notify, watch},
     task::JoinHandle,
@@ -187,7 +187,7 @@ impl ReplicaManager {
                     before.task.abort();
                 }
                 let task = tokio::spawn(async move {
-                    let _watched = storage::tasks::watch("copying a partition from its leader");
+                    let _watched = common::tasks::watch("copying a partition from its leader");
                     // Two tasks must not change the same log.
                     stop(before.into_iter().collect()).await;
                     fetcher.run().await;
@@ -240,7 +240,7 @@ impl ReplicaManager {
             if let Some(until) = new.withholds_until() {
                 let new = Arc::clone(&new);
                 tokio::spawn(async move {
-                    let _watched = storage::tasks::watch("releasing withheld records");
+                    let _watched = common::tasks::watch("releasing withheld records");
                     tokio::time::sleep_until(until).await;
                     new.release_withheld();
                 });

@@ -2,13 +2,14 @@
 
 use std::time::Duration;
 
+use common::units::TopicId;
 use replication::{
     epochs::EpochHistory,
     fetch::{Ack, FetchRefusal, FetchRequest, FetchResponse},
     log::Offsets,
 };
 use serde::{Deserialize, Serialize};
-use storage::{log::Log, units::TopicId};
+use storage::log::Log;
 
 /// The version of [`storage::log::LogDescription`] that this release follows.
 pub(super) const DESCRIPTION_VERSION: u32 = 1;

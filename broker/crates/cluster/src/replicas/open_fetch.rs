@@ -3,15 +3,12 @@
 use std::{ops::Range, time::Duration};
 
 use bytes::Bytes;
+use common::{blocking, units::Offset};
 use replication::{
     fetch::{FetchOutcome, FetchRefusal, FetchRequest, FetchResponse},
     push::{FetchCursor, Position, SentUnits},
 };
-use storage::{
-    blocking,
-    log::{LogDescription, Offsets, ReadError},
-    units::Offset,
-};
+use storage::log::{LogDescription, Offsets, ReadError};
 use tokio::{
     sync::watch,
     time::{Instant, sleep},

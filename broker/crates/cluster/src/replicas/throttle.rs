@@ -6,14 +6,13 @@
 
 use std::time::Duration;
 
-use common::RateLimit;
+use common::{RateLimit, units::PartitionKey};
 use metadata::Image;
 use parking_lot::Mutex;
 use settings::{
     LiveConfig,
     throttles::{self, CopyRates, FOLLOWER_REPLICAS, LEADER_REPLICAS},
 };
-use storage::units::PartitionKey;
 use tokio::time::Instant;
 
 /// A throttled response has as many bytes as the rate allows in this time, so that traffic stays even with many partitions.

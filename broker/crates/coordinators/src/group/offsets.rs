@@ -1,6 +1,6 @@
 //! The committed offsets of groups. Source: Apache Kafka, `OffsetMetadataManager`.
 
-use storage::units::TopicId;
+use common::units::TopicId;
 
 use super::{by_partition::ByPartition, record::OffsetValue};
 

@@ -69,7 +69,7 @@ mod tests {
         let mut rebalances = Rebalances::with_metrics(metrics.clone());
         let mut go = |before, after, ms| {
             let now = Now {
-                wall: storage::units::TimestampMs(0),
+                wall: common::units::TimestampMs(0),
                 steady: ms,
             };
             rebalances.stepped("g", before, after, now);

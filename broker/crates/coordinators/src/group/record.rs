@@ -13,8 +13,8 @@
 //! not know them ignore them. The numbers may be missing, and also the topic id.
 
 use bytes::Bytes;
+use common::units::TopicId;
 use kafka_compat::fields::{FieldReader, FieldWriter};
-use storage::units::TopicId;
 
 use crate::KeyValue;
 

@@ -2,6 +2,7 @@
 
 use std::{collections::HashSet, sync::Arc};
 
+use common::units::Producer;
 use futures::future::join_all;
 use kafka_compat::protocol::{
     error::ResponseError as Kafka,
@@ -9,7 +10,7 @@ use kafka_compat::protocol::{
 };
 use partition::{OffsetAndEpoch, Partition};
 use settings::LiveConfig;
-use storage::{control::Marker, log::Guard, units::Producer};
+use storage::{control::Marker, log::Guard};
 use telemetry::{Census, GroupMetrics, VisibleEnds};
 use tokio_util::sync::CancellationToken;
 

@@ -6,6 +6,7 @@ mod offsets;
 
 use std::{collections::HashMap, time::Duration};
 
+use common::units::TimestampMs;
 use kafka_compat::protocol::{
     error::ResponseError as Kafka,
     messages::{
@@ -15,7 +16,7 @@ use kafka_compat::protocol::{
 };
 use scheduler::TimingWheel;
 use settings::{GroupConfig, LiveConfig};
-use storage::{control::MarkerKind, units::TimestampMs};
+use storage::control::MarkerKind;
 use tokio::sync::oneshot;
 
 pub use self::expiry::{DueTimes, TopicDue};

@@ -8,12 +8,12 @@ mod transactions;
 use std::{collections::BTreeMap, sync::Arc};
 
 use bytes::Bytes;
+use common::units::TimestampMs;
 use kafka_compat::protocol::{
     error::ResponseError as Kafka,
     messages::{JoinGroupResponse, SyncGroupResponse},
 };
 use settings::{Config, LiveConfig, load};
-use storage::units::TimestampMs;
 use tokio::sync::oneshot::Receiver;
 
 use super::{
@@ -213,7 +213,7 @@ impl World {
     fn commit(&mut self, who: &Identity, generation: i32, offset: i64) -> Result<(), Kafka> {
         let commit = Commit {
             topic: "t".into(),
-            topic_id: storage::units::TopicId::from_u128(1),
+            topic_id: common::units::TopicId::from_u128(1),
             partition: 0,
             offset,
             leader_epoch: -1,

@@ -5,13 +5,11 @@
 
 use std::time::Duration;
 
+use common::units::Producer;
 use metadata::Metadata;
 use peers::{Kind, json};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
-use storage::{
-    control::{Marker, MarkerKind},
-    units::Producer,
-};
+use storage::control::{Marker, MarkerKind};
 
 use super::markers::{Failed, TopicPartition};
 

@@ -1,8 +1,9 @@
 //! Decides how a transaction ends: how EndTxn is handled in both transaction versions, and the state after all markers
 //! are written. These functions are pure, as those of [`super::state`].
 
+use common::units::Producer;
 use kafka_compat::protocol::error::ResponseError as Kafka;
-use storage::{control::MarkerKind, units::Producer};
+use storage::control::MarkerKind;
 
 use super::state::{
     EPOCH_PER_TRANSACTION, NO_PRODUCER_ID, Partitions, State, Transaction, is_exhausted,

@@ -2,15 +2,12 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use common::units::{PartitionKey, Producer};
 use metadata::{CONSUMER_OFFSETS, Metadata};
 use partition::{Partition, Registry, Slot, firing::fire_loop::FireHandle};
 use peers::level::Level;
 use serde::{Deserialize, Serialize};
-use storage::{
-    control::Marker,
-    log::AppendError,
-    units::{PartitionKey, Producer},
-};
+use storage::{control::Marker, log::AppendError};
 
 use super::calls::{TransactionCall, Written};
 use crate::{CoordinatorError, group::Groups};

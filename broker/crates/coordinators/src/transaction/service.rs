@@ -3,15 +3,13 @@
 
 use std::{collections::HashSet, sync::Arc, time::Duration};
 
+use common::units::Producer;
 use kafka_compat::protocol::error::ResponseError as Kafka;
 use metadata::{Metadata, MetadataError, ProducerIds};
 use parking_lot::Mutex;
 use partition::{Registry, firing::fire_loop::FireHandle};
 use settings::{LiveConfig, TransactionConfig};
-use storage::{
-    control::{Marker, MarkerKind},
-    units::Producer,
-};
+use storage::control::{Marker, MarkerKind};
 use tokio::{sync::mpsc, time::timeout};
 use tokio_util::sync::CancellationToken;
 use tracing::{error, warn};
@@ -296,7 +294,7 @@ impl Transactions {
     /// Writes the markers of an ended transaction, and then that it is complete. Repeats both until they succeed, or until another leader epoch
     /// of the shard begins, whose leader finishes the transaction.
     async fn finish(self, ending: Ending, stopped: CancellationToken) {
-        let _watched = storage::tasks::watch("ending a transaction");
+        let _watched = common::tasks::watch("ending a transaction");
         let Ok(shard) = self.shard(&ending.id) else {
             return;
         };

@@ -2,10 +2,11 @@
 
 use std::collections::HashMap;
 
+use common::units::Producer;
 use kafka_compat::protocol::error::ResponseError as Kafka;
 use scheduler::TimingWheel;
 use settings::{LiveConfig, TransactionConfig};
-use storage::{control::MarkerKind, units::Producer};
+use storage::control::MarkerKind;
 use tokio::sync::mpsc;
 
 use super::{

@@ -13,8 +13,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use common::units::Producer;
 use kafka_compat::protocol::error::ResponseError as Kafka;
-use storage::{control::MarkerKind, units::Producer};
+use storage::control::MarkerKind;
 
 /// Stands for a missing producer id.
 pub(super) const NO_PRODUCER_ID: i64 = -1;

@@ -1,11 +1,9 @@
 //! Tests the shard with a simulated clock and disk.
 
+use common::units::{Producer, TimestampMs};
 use kafka_compat::protocol::error::ResponseError as Kafka;
 use settings::{Config, LiveConfig, load};
-use storage::{
-    control::MarkerKind,
-    units::{Producer, TimestampMs},
-};
+use storage::control::MarkerKind;
 use tokio::sync::mpsc;
 
 use super::{

@@ -11,6 +11,10 @@
 
 use std::{sync::Arc, time::Duration};
 
+use common::{
+    blocking,
+    units::{LeaderEpoch, Offset, PartitionKey},
+};
 use futures::{StreamExt, stream::FuturesUnordered};
 use kafka_compat::{
     fetch_response::{FetchBody, FetchPartitionBody, FetchTopicBody, NodeEndpoint},
@@ -20,11 +24,7 @@ use kafka_compat::{
 use metadata::{Image, Topic};
 use partition::{Partition, Replica};
 use security::acl::{Operation, Resource};
-use storage::{
-    blocking,
-    log::{Log, Offsets, ReadError, ReadResult, ReadUpTo},
-    units::{LeaderEpoch, Offset, PartitionKey},
-};
+use storage::log::{Log, Offsets, ReadError, ReadResult, ReadUpTo};
 use tokio::{
     sync::watch::Receiver,
     time::{Instant, timeout_at},

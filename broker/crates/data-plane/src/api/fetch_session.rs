@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use common::{MemoryBudget, Reservation};
+use common::{MemoryBudget, Reservation, units::TopicId};
 use kafka_compat::{
     fetch_response::FetchPartitionBody,
     protocol::{
@@ -19,7 +19,6 @@ use kafka_compat::{
 };
 use metadata::Image;
 use parking_lot::Mutex;
-use storage::units::TopicId;
 use tokio::time::Instant;
 
 use super::{error_code::Kafka, lookup};

@@ -2,14 +2,12 @@
 
 use std::sync::Arc;
 
+use common::units::{PartitionKey, TopicId};
 use kafka_compat::protocol::{messages::TopicName, protocol::StrBytes};
 use metadata::{Image, Topic};
 use partition::{Partition, Slot};
 use security::acl::{Operation, Resource};
-use storage::{
-    log::Log,
-    units::{PartitionKey, TopicId},
-};
+use storage::log::Log;
 
 use super::error_code::Kafka;
 use crate::{Broker, auth::Caller};

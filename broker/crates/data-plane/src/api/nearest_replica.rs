@@ -5,10 +5,10 @@
 
 use std::sync::Arc;
 
+use common::units::PartitionKey;
 use metadata::{Image, PartitionState};
 use partition::{Replica, Slot};
 use peers::level::Level;
-use storage::units::PartitionKey;
 
 use crate::Broker;
 

@@ -155,8 +155,8 @@ fn partitions_of(image: &Image, topic: &str) -> usize {
 
 #[cfg(test)]
 mod tests {
+    use common::units::TopicId;
     use metadata::Command;
-    use storage::units::TopicId;
 
     use super::*;
 

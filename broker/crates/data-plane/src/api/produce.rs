@@ -21,6 +21,7 @@ use std::{
     time::Duration,
 };
 
+use common::units::{Producer, TopicId};
 use futures::FutureExt;
 use kafka_compat::{
     protocol::{
@@ -43,7 +44,6 @@ use security::acl::{Operation, Resource};
 use storage::{
     batch::BatchHeader,
     log::{FirstBatch, Guard},
-    units::{Producer, TopicId},
 };
 use tokio::time::{Instant, timeout_at};
 

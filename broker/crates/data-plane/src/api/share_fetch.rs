@@ -4,6 +4,7 @@
 
 use std::{collections::HashSet, sync::Arc, time::Duration};
 
+use common::units::PartitionKey;
 use coordinators::group::{Refused, is_share_member_id};
 use delivery::{Budget, PendingCommit, RESPONSE_BYTES_MAX, Session, Unconfirmed};
 use futures::{FutureExt, StreamExt, stream::FuturesUnordered};
@@ -16,7 +17,6 @@ use kafka_compat::{
 use metadata::SHARE_GROUP_STATE;
 use partition::Partition;
 use security::acl::{Operation, Resource};
-use storage::units::PartitionKey;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::{error_code::Kafka, fetch, lookup};

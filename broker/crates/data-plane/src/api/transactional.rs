@@ -2,16 +2,14 @@
 
 use std::time::Duration;
 
+use common::units::Producer;
 use coordinators::transaction::{
     Partitions, TransactionCall,
     markers::{self, Node},
 };
 use metadata::TRANSACTION_STATE;
 use peers::{Payload, json};
-use storage::{
-    control::{Marker, MarkerKind},
-    units::Producer,
-};
+use storage::control::{Marker, MarkerKind};
 
 use super::{error_code::Kafka, lookup};
 use crate::Broker;

@@ -69,7 +69,7 @@ async fn accept(
     port: Arc<Port>,
     accepted: mpsc::Sender<(Stream, Connection)>,
 ) {
-    let _watched = storage::tasks::watch("accepting connections of gRPC or HTTP");
+    let _watched = common::tasks::watch("accepting connections of gRPC or HTTP");
     let mut handshakes = JoinSet::new();
     loop {
         let (socket, peer) = next_connection(&socket, &port.listener.name).await;

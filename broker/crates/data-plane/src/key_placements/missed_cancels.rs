@@ -4,7 +4,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use storage::units::TopicId;
+use common::units::TopicId;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 

@@ -8,13 +8,13 @@ pub mod missed_cancels;
 
 use std::{collections::HashMap, time::Duration};
 
-use common::partitioner::Partitioner;
+use common::{partitioner::Partitioner, units::TopicId};
 use kafka_compat::records::BatchReport;
 use metadata::{Image, Metadata, Topic};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use settings::topic_config::PARTITIONER;
-use storage::{frame::CancelTarget, units::TopicId};
+use storage::frame::CancelTarget;
 use tokio::time::Instant;
 
 use self::evidence::Evidence;

@@ -1,12 +1,12 @@
 //! Reads dead letters for a redrive, and makes their source records again.
 
+use common::units::PartitionKey;
 use kafka_compat::protocol::error::ResponseError as Kafka;
 use partition::Partition;
 use serde::{Deserialize, Serialize};
 use storage::{
     batch::{BatchHeader, build_batch},
     record::{RecordRef, put_nullable_header},
-    units::PartitionKey,
 };
 
 use super::letters::{OWN_HEADERS, RENAMED_HEADERS};

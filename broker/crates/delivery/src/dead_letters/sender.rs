@@ -2,9 +2,9 @@
 
 use std::{convert::Infallible, fmt::Display, sync::Arc};
 
+use common::units::PartitionKey;
 use metadata::Topic;
 use settings::share_groups::dead_letter_topic;
-use storage::units::PartitionKey;
 use tokio::task::spawn_blocking;
 use tracing::warn;
 

@@ -2,15 +2,17 @@
 
 use std::{fmt::Display, ops::ControlFlow, time::Duration};
 
+use common::{
+    blocking::run_in_place,
+    units::{Offset, PartitionKey},
+};
 use kafka_compat::records::{self, RecordRules};
 use partition::{Partition, held::accept::accept};
 use peers::{Kind, Payload};
 use serde::{Deserialize, Serialize};
 use storage::{
     batch::{BatchHeader, build_batch},
-    blocking::run_in_place,
     log::Origin,
-    units::{Offset, PartitionKey},
 };
 use tokio::time::timeout;
 

@@ -9,9 +9,9 @@ use std::{
     time::Duration,
 };
 
+use common::units::PartitionKey;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
-use storage::units::PartitionKey;
 use tokio::time::Instant;
 
 use super::{MemberKey, Session, Sessions};

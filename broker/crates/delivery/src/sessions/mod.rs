@@ -10,6 +10,7 @@ use std::{
     },
 };
 
+use common::{blocking::lock_in_place, units::PartitionKey};
 use coordinators::group::Refused;
 use kafka_compat::{
     protocol::error::ResponseError as Kafka,
@@ -18,7 +19,6 @@ use kafka_compat::{
 use parking_lot::Mutex;
 use partition::Partition;
 use settings::share_groups::ShareGroupConfig;
-use storage::{blocking::lock_in_place, units::PartitionKey};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tracing::info;

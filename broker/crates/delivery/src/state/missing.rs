@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use storage::units::{PartitionKey, TopicId};
+use common::units::{PartitionKey, TopicId};
 
 use super::{
     shard::States,

@@ -7,8 +7,8 @@
 
 use std::collections::BTreeMap;
 
+use common::units::PartitionKey;
 use serde::{Deserialize, Serialize};
-use storage::units::PartitionKey;
 
 const BLOCK_LEN: u16 = 4096;
 
@@ -88,7 +88,7 @@ mod tests {
     #[test]
     fn the_first_open_letter_is_found_across_blocks_and_groups() {
         let key = PartitionKey {
-            topic: storage::units::TopicId::from_u128(1),
+            topic: common::units::TopicId::from_u128(1),
             index: 0,
         };
         let (mut even, mut odd) = (LetterSet::default(), LetterSet::default());

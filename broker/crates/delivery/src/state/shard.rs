@@ -9,11 +9,11 @@ use std::{
     hash::Hash,
 };
 
+use common::units::{PartitionKey, TopicId};
 use coordinators::{Decided, IsGone, KeyValue, Now, Shard};
 use kafka_compat::protocol::error::ResponseError as Kafka;
 use scheduler::TimingWheel;
 use serde::{Deserialize, Serialize};
-use storage::units::{PartitionKey, TopicId};
 use tracing::error;
 use uuid::Uuid;
 

@@ -11,10 +11,10 @@
 use std::{collections::BTreeMap, ops::Range};
 
 use bytes::Bytes;
+use common::units::{PartitionKey, TimestampMs};
 use coordinators::KeyValue;
 use kafka_compat::fields::{FieldReader, FieldWriter};
 use serde::{Deserialize, Serialize};
-use storage::units::{PartitionKey, TimestampMs};
 use uuid::Uuid;
 
 use super::{history::LogHistory, redriven::LetterPosition, summary::ParkedSummary};

@@ -7,6 +7,7 @@ use std::{
     time::Duration,
 };
 
+use common::units::{PartitionKey, TopicId};
 use coordinators::{
     Coordinator, CoordinatorOptions,
     group::{Groups, Refused},
@@ -18,7 +19,6 @@ use metadata::{Metadata, SHARE_GROUP_STATE};
 use partition::{Partition, Registry, Slot};
 use peers::{Kind, Payload, level::Level};
 use serde::{Serialize, de::DeserializeOwned};
-use storage::units::{PartitionKey, TopicId};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tracing::debug;

@@ -7,9 +7,9 @@
 //! Each optional field is a list with at most one entry.
 
 use bytes::Bytes;
+use common::units::PartitionKey;
 use kafka_compat::fields::{FieldReader, FieldWriter};
 use serde::{Deserialize, Serialize};
-use storage::units::PartitionKey;
 
 /// The start of the problem that names the key with the most blocked records.
 pub(crate) const FULL_OF_KEY: &str = "chronos.share.parked.max is reached";

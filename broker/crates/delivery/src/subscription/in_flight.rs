@@ -4,8 +4,8 @@
 
 use std::{collections::BTreeMap, ops::Range, sync::Arc};
 
+use common::units::TopicId;
 use serde::{Deserialize, Serialize};
-use storage::units::TopicId;
 use tokio::{
     sync::OwnedSemaphorePermit,
     time::{sleep, timeout},

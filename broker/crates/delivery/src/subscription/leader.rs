@@ -2,11 +2,11 @@
 
 use std::{sync::Arc, time::Duration};
 
+use common::units::{PartitionKey, TopicId};
 use coordinators::group::Refused;
 use futures::{FutureExt, StreamExt, future::join_all, stream::FuturesUnordered};
 use serde::{Deserialize, Serialize};
 use settings::share_groups::{Backoff, ShareGroupConfig};
-use storage::units::{PartitionKey, TopicId};
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use crate::{

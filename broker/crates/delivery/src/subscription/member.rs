@@ -2,10 +2,10 @@
 
 use std::{sync::Arc, time::Duration};
 
+use common::units::{PartitionKey, TopicId};
 use coordinators::group::{Refused, STREAM_MEMBER_PREFIX, ShareHeartbeat};
 use kafka_compat::protocol::error::ResponseError as Kafka;
 use serde::{Deserialize, Serialize};
-use storage::units::{PartitionKey, TopicId};
 use tokio::time::{Instant, sleep, timeout};
 use uuid::Uuid;
 

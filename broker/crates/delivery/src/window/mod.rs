@@ -26,9 +26,9 @@ use std::{
     ops::Range,
 };
 
+use common::units::PartitionKey;
 use coordinators::group::Refused;
 use kafka_compat::protocol::error::ResponseError as Kafka;
-use storage::units::PartitionKey;
 
 pub(crate) use self::{control::Source, order::BatchKeys, rules::Rules};
 pub use self::{

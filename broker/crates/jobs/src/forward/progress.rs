@@ -5,10 +5,10 @@ use std::{
     time::Duration,
 };
 
+use common::units::{LeaderEpoch, Offset, PartitionKey, TopicId};
 use metadata::{ForwardJob, ForwardProgress, JobSummary};
 use partition::Partition;
 use proto::admin::v1::PullStatus;
-use storage::units::{LeaderEpoch, Offset, PartitionKey, TopicId};
 use tokio::time::Instant;
 
 use super::{PartitionProblems, REPORT_VALID_FOR};

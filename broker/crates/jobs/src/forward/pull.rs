@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
+use common::units::PartitionKey;
 use metadata::{Command, ForwardCommand, Outcome, PullState, Topic};
 use partition::Slot;
 use peers::level::Level;
 use proto::admin::v1::SavePullStateRequest;
 use settings::{ForwardOptions, PullOptions};
-use storage::units::PartitionKey;
 
 use super::{ForwardError, ForwardJobs};
 

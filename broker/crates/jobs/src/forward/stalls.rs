@@ -2,7 +2,7 @@
 
 use std::{collections::HashMap, time::Duration};
 
-use storage::units::{Offset, PartitionKey};
+use common::units::{Offset, PartitionKey};
 use tokio::time::Instant;
 
 use super::PartitionStatus;
@@ -61,7 +61,7 @@ impl Stalls {
 
 #[cfg(test)]
 mod tests {
-    use storage::units::TopicId;
+    use common::units::TopicId;
 
     use super::*;
 

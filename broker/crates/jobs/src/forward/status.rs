@@ -2,11 +2,13 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use common::topic_patterns::matches_any;
+use common::{
+    topic_patterns::matches_any,
+    units::{Offset, PartitionKey, TimestampMs, TopicId},
+};
 use metadata::{ForwardJob, Image, JobRequest, JobSummary};
 use partition::{Partition, Registry, Slot};
 use proto::admin::v1::PullStatus;
-use storage::units::{Offset, PartitionKey, TimestampMs, TopicId};
 
 use super::{
     Worker,

@@ -153,7 +153,7 @@ impl ForwardJobs {
                         created_ms: job.created_ms,
                         options: job.options.clone(),
                         stop,
-                        task: tasks.spawn(storage::tasks::watched(
+                        task: tasks.spawn(common::tasks::watched(
                             "supervising a forward job",
                             supervise,
                         )),

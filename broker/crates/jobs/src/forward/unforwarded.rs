@@ -1,10 +1,10 @@
 //! Finds the first record of a partition that is not forwarded.
 
+use common::units::Offset;
 use partition::Partition;
 use storage::{
     batch::{BatchHeader, HEADER_LEN},
     log::{Log, ReadUpTo},
-    units::Offset,
 };
 
 /// How many batches without records for consumers are skipped.

@@ -2,10 +2,10 @@
 //! order of the log and no filter needs their content.
 
 use bytes::{Buf, Bytes};
+use common::units::{Offset, TimestampMs};
 use storage::{
     batch::BatchView,
     record::{RecordError, RecordRef},
-    units::{Offset, TimestampMs},
 };
 
 use super::{

@@ -2,12 +2,12 @@
 
 use std::{collections::VecDeque, sync::Arc};
 
+use common::units::Offset;
 use partition::Partition;
 use storage::{
     batch::{BatchHeader, BatchView},
     log::{AbortedTransaction, ReadError, ReadResult, ReadUpTo},
     record::{Header, RecordIter, RecordRef},
-    units::Offset,
 };
 
 use super::{

@@ -2,8 +2,8 @@
 //! without allocations. Like the generated code, it writes fields in the order of their numbers, and omits fields with
 //! default values.
 
+use common::units::Offset;
 use prost::encoding::{encode_varint, encoded_len_varint};
-use storage::units::Offset;
 
 /// The fields of a record apart from its headers.
 #[derive(Clone, Copy, Debug)]

@@ -1,7 +1,8 @@
 //! The errors of a replay.
 
+use common::units::Offset;
 use partition::held::HeldError;
-use storage::{log::ReadError, units::Offset};
+use storage::log::ReadError;
 use thiserror::Error;
 
 /// The reason why a replay ends early.

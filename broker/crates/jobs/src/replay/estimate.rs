@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
+use common::units::Offset;
 use partition::Partition;
-use storage::{log::Estimate, units::Offset};
+use storage::log::Estimate;
 
 use super::{
     cursor::Cursor,

@@ -6,6 +6,7 @@
 
 use std::{collections::VecDeque, mem, sync::Arc};
 
+use common::units::{DueTime, Offset, TimestampMs};
 use partition::{
     Partition,
     held::{
@@ -15,7 +16,6 @@ use partition::{
     },
 };
 use scheduler::TimerEntry;
-use storage::units::{DueTime, Offset, TimestampMs};
 
 use super::{
     Wanted,

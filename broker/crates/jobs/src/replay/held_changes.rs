@@ -10,6 +10,7 @@ use std::{
     ops::ControlFlow,
 };
 
+use common::units::{DueTime, Offset, ScheduleId};
 use partition::{
     Partition,
     held::{
@@ -23,7 +24,6 @@ use storage::{
     batch::{BatchHeader, BatchView},
     frame::{CancelAction, CancelFrame},
     log::AppendError,
-    units::{DueTime, Offset, ScheduleId},
 };
 
 use super::{Wanted, error::ReplayError, replayed::Replayed};

@@ -35,7 +35,8 @@ mod whole_batches;
 
 use std::sync::Arc;
 
-use storage::units::TimestampMs;
+use common::units::TimestampMs;
+use partition::{Partition, held::firing_order::Position};
 
 use self::{
     cursor::Cursor,
@@ -51,7 +52,6 @@ pub use self::{
     token::Token,
     wanted::Wanted,
 };
-use partition::{Partition, held::firing_order::Position};
 
 /// The most bytes of records in a response, unless the first record is larger.
 const RESPONSE_BYTES_MAX: usize = 256 << 10;

@@ -1,6 +1,6 @@
 //! The parameters of a replay.
 
-use storage::units::Offset;
+use common::units::Offset;
 
 use super::wanted::Wanted;
 

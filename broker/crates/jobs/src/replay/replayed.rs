@@ -1,6 +1,7 @@
 //! The records that a replay returns.
 
-use storage::{record::Record, units::Offset};
+use common::units::Offset;
+use storage::record::Record;
 
 /// A record that a replay returns.
 #[derive(Clone, Debug)]

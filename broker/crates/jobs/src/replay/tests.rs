@@ -2,6 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use common::units::{DueTime, LeaderEpoch, ScheduleId, TimestampMs};
 use partition::{
     background::pace,
     held::{
@@ -11,10 +12,7 @@ use partition::{
     },
     testing::*,
 };
-use storage::{
-    log::{AppendError, FlushPolicy, LogConfig},
-    units::{DueTime, LeaderEpoch, ScheduleId, TimestampMs},
-};
+use storage::log::{AppendError, FlushPolicy, LogConfig};
 
 use crate::replay::{Replay, Stop, Wanted, error::ReplayError, plan::Plan, replayed::Replayed};
 

@@ -7,8 +7,8 @@
 
 use std::fmt::Write;
 
+use common::units::{DueTime, Offset, ScheduleId};
 use partition::held::firing_order::Position;
-use storage::units::{DueTime, Offset, ScheduleId};
 
 use super::{held_changes::LogPosition, plan::Span};
 use crate::page_token;

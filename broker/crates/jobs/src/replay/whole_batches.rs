@@ -1,9 +1,9 @@
 //! Sends batches as they are in the log. Only their headers are read, and nothing is copied.
 
+use common::units::{Offset, TimestampMs};
 use storage::{
     batch::{BatchHeader, HEADER_LEN},
     log::{AbortedTransaction, ReadError, ReadResult},
-    units::{Offset, TimestampMs},
 };
 
 use super::{

@@ -11,7 +11,10 @@ use std::{
 };
 
 use bytes::Bytes;
-use common::Retry;
+use common::{
+    Retry,
+    units::{DueTime, PartitionKey, ScheduleId},
+};
 use kafka_compat::{
     compress::{self, Codec},
     records,
@@ -22,7 +25,6 @@ use settings::{CleanerConfig, LiveConfig, TopicConfig};
 use storage::{
     batch::BatchView,
     log::{Compacted, CompactionHooks, CompactionRules, Dirt, Log, ReadError},
-    units::{DueTime, PartitionKey, ScheduleId},
 };
 use telemetry::Metrics;
 use tokio_util::sync::CancellationToken;

@@ -7,13 +7,13 @@ use std::{
 };
 
 use bytes::Bytes;
+use common::units::{DueTime, LeaderEpoch, Offset, PartitionKey, ScheduleId};
 use kafka_compat::record_headers::MESSAGE_ID;
 use scheduler::BOOKKEEPING;
 use storage::{
     batch::{BatchHeader, BatchView},
     frame::{CancelAction, CancelFrame, EXPIRED, FrameError, HoldFrame},
     record::Record,
-    units::{DueTime, LeaderEpoch, Offset, PartitionKey, ScheduleId},
 };
 
 use super::{key_history::KeyHistory, record::id_prefix};

@@ -6,13 +6,13 @@ use std::{
 };
 
 use bytes::Bytes;
+use common::units::{Offset, ScheduleId, TimestampMs};
 use storage::{
     batch::{BatchHeader, BatchView},
     control::{Marker, MarkerKind},
     frame::{FrameError, HoldFrame},
     log::Log,
     record::Record,
-    units::{Offset, ScheduleId, TimestampMs},
 };
 
 use super::{

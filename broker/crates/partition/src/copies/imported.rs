@@ -1,15 +1,13 @@
 //! Checks the records of a file, and plans their schedules.
 
 use bytes::Bytes;
+use common::units::{DueTime, ScheduleId, TimestampMs};
 use kafka_compat::record_headers::{
     ChronosHeaders, HeaderRefused, HeaderRules, REPEAT_STATE, SCHEDULE_KEY, first_occurrence,
 };
 use recurrence::{AHEAD_MS, Held, Schedule};
 use settings::TopicConfig;
-use storage::{
-    record::Record,
-    units::{DueTime, ScheduleId, TimestampMs},
-};
+use storage::record::Record;
 
 use super::record::{self, set_header};
 use crate::held::read::HeldRecord;

@@ -8,6 +8,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use common::units::Offset;
 use kafka_compat::{
     record_headers::{CANCEL, HeaderRules, SCHEDULE_KEY},
     records,
@@ -17,7 +18,6 @@ use storage::{
     frame::{CancelFrame, CancelTarget, CommandsFrame, HoldFrame, Successor},
     log::{Log, ReadError},
     record::{Record, RecordIter},
-    units::Offset,
 };
 
 use crate::held::HeldError;

@@ -12,11 +12,9 @@ mod record;
 use std::collections::{HashMap, HashSet};
 
 use bytes::Bytes;
+use common::units::{Offset, ScheduleId, TimestampMs, TopicId};
 use kafka_compat::message_ids::MessageIdHash;
-use storage::{
-    log::{AppendError, Unit},
-    units::{Offset, ScheduleId, TimestampMs, TopicId},
-};
+use storage::log::{AppendError, Unit};
 
 pub use self::{
     cancel_scan::{CancelScan, Cancels},

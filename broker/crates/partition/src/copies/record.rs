@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 
+use common::units::{DueTime, Offset, TimestampMs, TopicId};
 use kafka_compat::{
     message_ids::{MessageId, MessageIdHash},
     record_headers::{
@@ -10,11 +11,7 @@ use kafka_compat::{
 };
 use recurrence::{PAUSED_DUE, State, Zones};
 use settings::TopicConfig;
-use storage::{
-    batch::HEADER_LEN,
-    record::Record,
-    units::{DueTime, Offset, TimestampMs, TopicId},
-};
+use storage::{batch::HEADER_LEN, record::Record};
 
 use crate::held::read::HeldRecord;
 

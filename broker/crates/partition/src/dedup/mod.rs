@@ -9,16 +9,18 @@ use std::{
 };
 
 use bytes::Bytes;
+use common::{
+    blocking,
+    units::{Offset, PartitionKey, TimestampMs},
+};
 use kafka_compat::message_ids::{IdSet, MessageId, MessageIdHash};
 use parking_lot::Mutex;
 use replication::lacking_ids::Lack;
 use storage::{
-    blocking,
     control::MarkerKind,
     frame::ForgetFrame,
     kv::{KvError, runs::Owner},
     log::{AppendError, Frame, Unit},
-    units::{Offset, PartitionKey, TimestampMs},
 };
 use thiserror::Error;
 use tokio::sync::{Notify, futures::Notified};

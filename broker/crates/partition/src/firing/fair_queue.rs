@@ -5,7 +5,7 @@
 
 use std::collections::HashMap;
 
-use storage::units::{PartitionKey, TopicId};
+use common::units::{PartitionKey, TopicId};
 
 /// Remembers when partitions and topics had their last turns.
 #[derive(Debug, Default)]

@@ -1,6 +1,7 @@
 //! Builds a FIRE frame from due records. Also decides which of them are dropped instead, and which are held again as their next occurrences.
 
 use bytes::Bytes;
+use common::units::{DueTime, TimestampMs};
 use kafka_compat::{
     compress::{self, Codec},
     record_headers::{
@@ -16,7 +17,6 @@ use storage::{
     frame::CancelAction,
     log::{CopiedBytes, Frame, SegmentPlace, StoredRecord},
     record::{RecordError, RecordRef, put_header},
-    units::{DueTime, TimestampMs},
 };
 
 use crate::held::{

@@ -13,9 +13,9 @@ use std::{
     sync::Arc,
 };
 
+use common::units::{LeaderEpoch, PartitionKey, TimestampMs};
 use futures::{FutureExt, StreamExt, future::BoxFuture, stream::FuturesUnordered};
 use scheduler::{Clock, NextDue, TimingWheel};
-use storage::units::{LeaderEpoch, PartitionKey, TimestampMs};
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 

@@ -2,8 +2,8 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use common::units::{DueTime, TimestampMs};
 use replication::takeover::FIRE_AHEAD_MS_MAX;
-use storage::units::{DueTime, TimestampMs};
 
 use crate::{OffsetAndEpoch, Partition};
 

@@ -1,7 +1,7 @@
 //! Learns how long before their due times records are fired (ADR 12): about as long as the disk takes to sync them.
 
+use common::units::{DueTime, TimestampMs};
 use replication::takeover::FIRE_AHEAD_MS_MAX;
-use storage::units::{DueTime, TimestampMs};
 
 /// The longest lead time of a partition with ordinary records, which wait behind a FIRE frame that consumers do not get yet.
 const SHARED_MS_MAX: i64 = 16;

@@ -5,8 +5,8 @@
 
 use std::collections::{BTreeSet, HashMap};
 
+use common::units::{PartitionKey, TopicId};
 use parking_lot::Mutex;
-use storage::units::{PartitionKey, TopicId};
 
 /// A partition waits for the tokens of this time, so that a frame has several records.
 const FRAME_MS: i64 = 10;

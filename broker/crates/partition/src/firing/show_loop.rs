@@ -4,11 +4,12 @@
 
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
+use common::units::TimestampMs;
 use futures::future::BoxFuture;
 use parking_lot::{Mutex, MutexGuard};
 use replication::takeover::FIRE_AHEAD_MS_MAX;
 use scheduler::Clock;
-use storage::{log::Shown, units::TimestampMs};
+use storage::log::Shown;
 use tokio::sync::{Notify, mpsc};
 
 use super::{

@@ -2,6 +2,7 @@
 
 use std::{io, os::fd::OwnedFd, pin::pin, time::Duration};
 
+use common::units::TimestampMs;
 use rustix::{
     io::Errno,
     time::{
@@ -10,7 +11,6 @@ use rustix::{
     },
 };
 use scheduler::Clock;
-use storage::units::TimestampMs;
 use tokio::io::unix::AsyncFd;
 use tracing::warn;
 

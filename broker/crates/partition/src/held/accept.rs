@@ -4,7 +4,10 @@
 use std::collections::HashMap;
 
 use bytes::Bytes;
-use common::effect::Effect;
+use common::{
+    effect::Effect,
+    units::{DueTime, Offset, ScheduleId, TimestampMs},
+};
 use kafka_compat::{
     compress::Codec,
     record_headers::with_state,
@@ -16,7 +19,6 @@ use storage::{
     frame::{CancelEntry, CancelFrame, CommandsFrame, Hold, Holds},
     log::{Frame, Unit},
     record::{RecordError, RecordRef},
-    units::{DueTime, Offset, ScheduleId, TimestampMs},
 };
 
 use super::{

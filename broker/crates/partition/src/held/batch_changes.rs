@@ -3,10 +3,10 @@
 use std::collections::{HashMap, HashSet};
 
 use bytes::Bytes;
+use common::units::{Offset, ScheduleId};
 use scheduler::{TimerEntry, TimerKey};
-use storage::{
-    frame::{CancelAction, CancelEntry, CancelTarget, Command, CommandsFrame, HeldKind, Successor},
-    units::{Offset, ScheduleId},
+use storage::frame::{
+    CancelAction, CancelEntry, CancelTarget, Command, CommandsFrame, HeldKind, Successor,
 };
 
 use super::{HeldState, SettledRecords, accept::Accepted};

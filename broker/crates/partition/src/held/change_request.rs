@@ -2,10 +2,8 @@
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 
-use storage::{
-    frame::CancelAction,
-    units::{DueTime, Offset, ScheduleId},
-};
+use common::units::{DueTime, Offset, ScheduleId};
+use storage::frame::CancelAction;
 
 /// A change of held records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

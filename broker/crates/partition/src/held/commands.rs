@@ -6,10 +6,8 @@
 
 use std::collections::{BTreeMap, HashMap, hash_map::Entry};
 
-use storage::{
-    frame::{CancelTarget, Command, CommandsFrame, Successor},
-    units::{Offset, ScheduleId},
-};
+use common::units::{Offset, ScheduleId};
+use storage::frame::{CancelTarget, Command, CommandsFrame, Successor};
 
 /// The undecided commands of a partition.
 #[derive(Debug, Default)]

@@ -2,13 +2,13 @@
 //! can be deleted. See `docs/adr/0009-copy-forward.md`.
 
 use bytes::Bytes;
+use common::units::{Offset, ScheduleId, TimestampMs};
 use kafka_compat::record_headers::{REPEAT_STATE, SCHEDULE_KEY};
 use scheduler::{HoldPlace, TimerEntry};
 use storage::{
     frame::{Hold, Holds},
     log::{Frame, Pinned},
     record::{RecordError, RecordRef},
-    units::{Offset, ScheduleId, TimestampMs},
 };
 
 use super::{

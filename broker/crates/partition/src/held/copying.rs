@@ -2,8 +2,8 @@
 
 use std::collections::{HashMap, HashSet, VecDeque};
 
+use common::units::{Offset, ScheduleId};
 use scheduler::{HoldPlace, TimerEntry};
-use storage::units::{Offset, ScheduleId};
 
 /// The number of records that may be settled or rescheduled while segments are emptied. If there are more, the segments keep their records
 /// until the next attempt.

@@ -2,10 +2,10 @@
 
 use std::ops::Range;
 
+use common::units::{DueTime, Offset, ScheduleId};
 use storage::{
     frame::HoldFrame,
     log::{StoredFrame, StoredHold},
-    units::{DueTime, Offset, ScheduleId},
 };
 
 use super::{HeldError, HeldRecords};

@@ -1,11 +1,11 @@
 //! Why requests about held records fail, and why held records cannot be recovered.
 
+use common::units::Offset;
 use scheduler::StoreError;
 use storage::{
     frame::FrameError,
     kv::KvError,
     log::{AppendError, ReadError},
-    units::Offset,
 };
 use thiserror::Error;
 
@@ -72,7 +72,7 @@ pub enum HeldError {
     NotCommitted,
     /// The result depends on the end of this record's transaction.
     #[error("the transaction of the record {} has not ended; try again afterwards", .0.0)]
-    Undecided(storage::units::ScheduleId),
+    Undecided(common::units::ScheduleId),
     /// The result depends on the end of a transaction that has a command for the schedule key.
     #[error(
         "an open transaction cancels or replaces the record of the schedule key; try again after its end, or see chronosctl txn list"

@@ -6,15 +6,14 @@ use std::{
 };
 
 use bytes::Bytes;
+use common::{
+    blocking,
+    units::{DueTime, Offset, ScheduleId},
+};
 use kafka_compat::records::BatchReport;
 use parking_lot::MutexGuard;
 use scheduler::{BOOKKEEPING, RunPlaces, Snapshot, StoreError, TimerEntry, TimerKey};
-use storage::{
-    blocking,
-    frame::CancelTarget,
-    log::AppendError,
-    units::{DueTime, Offset, ScheduleId},
-};
+use storage::{frame::CancelTarget, log::AppendError};
 
 use super::{HeldRecords, HeldState, accept::Accepted, redirects::Redirected, state::refused};
 

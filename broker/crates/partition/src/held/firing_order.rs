@@ -1,7 +1,7 @@
 //! Lists held records of several partitions in the order in which they fire, page by page.
 
+use common::units::{DueTime, Offset, ScheduleId};
 use scheduler::{TimerEntry, TimerKey};
-use storage::units::{DueTime, Offset, ScheduleId};
 
 use super::{HeldError, HeldRecords};
 

@@ -4,6 +4,7 @@
 //! log: at the start of the node, and while a replica follows a log.
 
 use bytes::Bytes;
+use common::units::{DueTime, Offset, ScheduleId, TimestampMs};
 use kafka_compat::{
     record_headers::{DUE_AT, SCHEDULE_ID},
     records,
@@ -15,7 +16,6 @@ use storage::{
     frame::{CancelAction, CancelEntry, CancelFrame, CommandsFrame, HoldFrame},
     log::Log,
     record::{Record, RecordIter},
-    units::{DueTime, Offset, ScheduleId, TimestampMs},
 };
 
 use super::{

@@ -1,8 +1,8 @@
 //! The records that the fire loop has in hand: they are due and taken out of the timers, but their FIRE frames are not appended yet.
 
+use common::units::{Offset, TimestampMs};
 use parking_lot::MutexGuard;
 use scheduler::{BOOKKEEPING, NextDue, TimerEntry, TimerKey};
-use storage::units::{Offset, TimestampMs};
 
 use super::{HeldRecords, HeldState, error::RecoveryError, recurring::FIRED_AHEAD_MS_MAX};
 

@@ -5,14 +5,13 @@
 
 use std::{collections::HashMap, io, iter};
 
+use common::units::Offset;
 use scheduler::{HoldPlace, TimerEntry};
 use storage::{
     disk::is_of_place,
     frame::{FrameError, HoldEntry},
     log::{HoldReadError, ReadError, StoredHold, StoredRecord},
-    units::Offset,
 };
-
 use thiserror::Error;
 
 use super::HeldRecords;

@@ -26,12 +26,12 @@ use std::{
 };
 
 use bytes::{Buf, BufMut, Bytes};
+use common::units::{DueTime, Offset, PartitionKey, ScheduleId, TopicId};
 use kafka_compat::record_headers::{REPEAT_STATE, SCHEDULE_KEY};
 use parking_lot::Mutex;
 use storage::{
     frame::{CancelTarget, CommandsFrame, HoldFrame},
     kv::{Kv, KvError, Writes},
-    units::{DueTime, Offset, PartitionKey, ScheduleId, TopicId},
 };
 use tracing::error;
 

@@ -7,12 +7,12 @@ use std::{
 };
 
 use bytes::Bytes;
+use common::units::Offset;
 use scheduler::{StoreOptions, TimerStore};
 use storage::{
     batch::BatchHeader,
     frame::{CommandsFrame, HoldFrame},
     log::Log,
-    units::Offset,
 };
 use tokio::time::Instant;
 
@@ -102,7 +102,7 @@ fn for_each_key(
 
 #[cfg(test)]
 mod tests {
-    use storage::units::ScheduleId;
+    use common::units::ScheduleId;
 
     use super::*;
     use crate::{

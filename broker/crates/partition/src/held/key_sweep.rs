@@ -4,8 +4,8 @@
 use std::io;
 
 use bytes::Bytes;
+use common::units::{DueTime, Offset, ScheduleId};
 use scheduler::TimerKey;
-use storage::units::{DueTime, Offset, ScheduleId};
 
 use super::{HeldRecords, HeldState, key_index::PartitionKeys};
 

@@ -1,7 +1,7 @@
 //! Finds the latest due time of a partition. The offsets of idle groups are kept for that long.
 
+use common::units::{DueTime, ScheduleId};
 use scheduler::{Snapshot, StoreError, TimerKey};
-use storage::units::{DueTime, ScheduleId};
 
 use super::HeldRecords;
 

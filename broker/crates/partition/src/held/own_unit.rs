@@ -4,6 +4,7 @@
 //! paused schedule beside its old record.
 
 use bytes::Bytes;
+use common::units::{DueTime, TimestampMs};
 use kafka_compat::record_headers::{MESSAGE_ID, ended_record, with_state};
 use scheduler::{ENDED, TimerEntry, TimerKey};
 use storage::{
@@ -11,7 +12,6 @@ use storage::{
     frame::{CancelAction, CancelEntry, CancelFrame, CommandsFrame, EXPIRED, Hold, Holds},
     log::{Frame, Unit},
     record::{Record, RecordError, RecordRef},
-    units::{DueTime, TimestampMs},
 };
 
 use super::{

@@ -2,11 +2,11 @@
 
 use std::{collections::BTreeSet, sync::atomic::Ordering::Relaxed};
 
+use common::units::{DueTime, Offset, ScheduleId, TimestampMs};
 use scheduler::{TimerEntry, TimerKey};
 use storage::{
     log::StoredRecord,
     record::{Record, RecordIter},
-    units::{DueTime, Offset, ScheduleId, TimestampMs},
 };
 
 use super::{

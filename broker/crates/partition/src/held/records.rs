@@ -5,13 +5,13 @@ use std::sync::{
     atomic::{AtomicBool, AtomicU64, Ordering},
 };
 
-use parking_lot::{Condvar, Mutex, MutexGuard};
-use scheduler::StoreOptions;
-use storage::{
+use common::{
     blocking,
-    log::{Log, Offsets},
     units::{Offset, PartitionKey, ScheduleId, TimestampMs},
 };
+use parking_lot::{Condvar, Mutex, MutexGuard};
+use scheduler::StoreOptions;
+use storage::log::{Log, Offsets};
 
 use super::{
     error::RecoveryError,

@@ -5,12 +5,9 @@
 
 use std::ops::ControlFlow;
 
+use common::units::{Offset, TimestampMs};
 use scheduler::{Marks, StoreError, StoreOptions, TimerStore};
-use storage::{
-    batch::BatchView,
-    log::Log,
-    units::{Offset, TimestampMs},
-};
+use storage::{batch::BatchView, log::Log};
 
 use super::{HeldState, error::RecoveryError, key_index::PartitionKeys};
 use crate::offset_and_epoch::has_replicas;

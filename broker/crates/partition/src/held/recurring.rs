@@ -3,11 +3,12 @@
 use std::{collections::HashMap, sync::atomic::Ordering};
 
 use bytes::Bytes;
+use common::units::TimestampMs;
 use kafka_compat::record_headers::{ChronosHeaders, HeaderRefused, REPEAT_STATE, SCHEDULE_KEY};
 use recurrence::{Changed, Held, Schedule, State, Zones};
 use scheduler::{ENDED, TimerEntry};
 use settings::TopicConfig;
-use storage::{log::AppendError, units::TimestampMs};
+use storage::log::AppendError;
 
 use super::{
     HeldError, HeldRecords, HeldState,

@@ -3,11 +3,11 @@
 //! Its value is **a disk format**: eight bytes, big-endian. They have the id of the original, or a negative distance to it if both are of one batch.
 
 use bytes::Bytes;
+use common::units::{DueTime, ScheduleId, TimestampMs};
 use scheduler::REDIRECTS;
 use storage::{
     frame::{Hold, Holds},
     record::{Record, RecordRef},
-    units::{DueTime, ScheduleId, TimestampMs},
 };
 
 /// The record of which another one is a duplicate.

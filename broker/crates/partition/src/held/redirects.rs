@@ -5,8 +5,8 @@
 
 use std::collections::{HashMap, hash_map::Entry};
 
+use common::units::{DueTime, ScheduleId};
 use scheduler::{REDIRECTS, TimerEntry};
-use storage::units::{DueTime, ScheduleId};
 
 use super::{
     HeldError, HeldRecords,

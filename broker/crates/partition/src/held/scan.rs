@@ -2,10 +2,10 @@
 
 use std::ops::ControlFlow;
 
+use common::units::Offset;
 use storage::{
     batch::{BatchHeader, BatchView},
     log::{Log, ReadError},
-    units::Offset,
 };
 
 /// Calls `each` with the wanted frames from an offset on, until it fails or breaks. Returns the value of the break. Blocks on the disk.

@@ -3,13 +3,10 @@
 use std::collections::HashMap;
 
 use bytes::Bytes;
+use common::units::{DueTime, Offset, ScheduleId, TimestampMs};
 use parking_lot::MutexGuard;
 use scheduler::{RunPlaces, TimerEntry};
-use storage::{
-    kv::KvError,
-    log::AppendError,
-    units::{DueTime, Offset, ScheduleId, TimestampMs},
-};
+use storage::{kv::KvError, log::AppendError};
 
 use super::{
     HeldError, HeldRecords, HeldState,

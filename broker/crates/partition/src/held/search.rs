@@ -2,12 +2,12 @@
 
 use std::ops::{ControlFlow, Range};
 
+use common::units::Offset;
 use scheduler::REDIRECTS;
 use storage::{
     batch::{BatchHeader, BatchView},
     frame::HoldFrame,
     record::Record,
-    units::Offset,
 };
 
 use super::{HeldError, HeldRecords, read::HeldRecord, scan::try_scan};

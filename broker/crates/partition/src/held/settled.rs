@@ -5,11 +5,11 @@ use std::{
     ops::ControlFlow,
 };
 
+use common::units::{Offset, ScheduleId};
 use storage::{
     batch::BatchHeader,
     frame::{CancelAction, CancelFrame, EXPIRED},
     log::{Log, ReadError},
-    units::{Offset, ScheduleId},
 };
 
 use super::{

@@ -3,6 +3,7 @@
 use std::slice;
 
 use bytes::Bytes;
+use common::units::{DueTime, ScheduleId, TimestampMs};
 use parking_lot::MutexGuard;
 use recurrence::AHEAD_MS;
 use scheduler::{RunPlaces, TimerEntry};
@@ -11,7 +12,6 @@ use storage::{
     frame::{CancelAction, CancelTarget, Command, CommandsFrame, Successor},
     log::AppendError,
     record::RecordRef,
-    units::{DueTime, ScheduleId, TimestampMs},
 };
 
 use super::{

@@ -2,11 +2,9 @@
 
 use std::ops::Add;
 
+use common::units::{DueTime, Offset, TimestampMs};
 use scheduler::{StoreError, TimerKey};
-use storage::{
-    log::AppendError,
-    units::{DueTime, Offset, TimestampMs},
-};
+use storage::log::AppendError;
 
 use super::{
     HeldRecords, HeldState,

@@ -19,12 +19,12 @@ use std::{
 };
 
 use bytes::Bytes;
+use common::units::{DueTime, Offset, ScheduleId, TimestampMs};
 use scheduler::{HoldPlace, Marks, RunPlaces, StoreError, TimerEntry, TimerKey, TimerStore};
 use storage::{
     control::MarkerKind,
     frame::{CancelTarget, CommandsFrame},
     log::AppendError,
-    units::{DueTime, Offset, ScheduleId, TimestampMs},
 };
 
 use super::{

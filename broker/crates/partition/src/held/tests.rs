@@ -2,13 +2,13 @@
 
 use std::{collections::BTreeMap, ops::ControlFlow, sync::Arc};
 
+use common::units::{DueTime, Offset, ScheduleId};
 use proptest::prelude::*;
 use scheduler::{Marks, TimerStore};
 use storage::{
     batch::BatchView,
     control::MarkerKind::{Abort, Commit},
     disk::Disk,
-    units::{DueTime, Offset, ScheduleId},
 };
 use tempfile::TempDir;
 
@@ -129,7 +129,7 @@ fn the_cache_has_no_frame_of_an_earlier_leadership() {
         let held = world.partition.held();
         held.promote_committed(world.now()).unwrap();
         let due = held
-            .pop_due(storage::units::TimestampMs(T0 + HOUR), 1)
+            .pop_due(common::units::TimestampMs(T0 + HOUR), 1)
             .unwrap();
         let stored = cache.read(held, &due[0]).unwrap();
         let record = storage::record::RecordIter::new(stored.bytes, 1)

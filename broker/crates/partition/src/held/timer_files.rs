@@ -2,12 +2,10 @@
 
 use std::io;
 
+use common::units::{Offset, TimestampMs};
 use parking_lot::MutexGuard;
 use scheduler::{Checkpoint, StoreError, TimerStore};
-use storage::{
-    log::AppendError,
-    units::{Offset, TimestampMs},
-};
+use storage::log::AppendError;
 
 use super::{HeldRecords, HeldState, error::RecoveryError, recovery};
 use crate::{OffsetAndEpoch, offset_and_epoch::replicas_lag};

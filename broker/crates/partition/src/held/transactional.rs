@@ -6,11 +6,9 @@
 
 use std::collections::{BTreeMap, HashMap};
 
+use common::units::{DueTime, Offset, ScheduleId, TimestampMs};
 use scheduler::{HoldPlace, TimerEntry, TimerKey};
-use storage::{
-    control::MarkerKind,
-    units::{DueTime, Offset, ScheduleId, TimestampMs},
-};
+use storage::control::MarkerKind;
 
 /// The held records of open transactions, by producer id.
 #[derive(Debug, Default)]

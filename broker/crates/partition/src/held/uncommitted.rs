@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeSet, HashSet, VecDeque};
 
+use common::units::{DueTime, Offset, ScheduleId};
 use scheduler::TimerEntry;
-use storage::units::{DueTime, Offset, ScheduleId};
 
 /// The held records of one append, sorted by id, and the log end that must be committed before they can fire.
 pub(super) type Appended = (Offset, Vec<TimerEntry>);

@@ -14,10 +14,8 @@ mod tests;
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
-use storage::{
-    log::ReadError,
-    units::{DueTime, Offset, ScheduleId, TimestampMs},
-};
+use common::units::{DueTime, Offset, ScheduleId, TimestampMs};
+use storage::log::ReadError;
 
 use self::{tracker::Tracker, unit::UnitFacts};
 use crate::{

@@ -3,6 +3,7 @@
 
 use std::collections::{HashMap, VecDeque};
 
+use common::units::{Offset, ScheduleId, TimestampMs};
 use kafka_compat::record_headers::SET_ASIDE;
 use recurrence::Zones;
 use scheduler::{BOOKKEEPING, ENDED};
@@ -10,7 +11,6 @@ use storage::{
     control::MarkerKind,
     frame::{CancelAction, EXPIRED},
     log::{Log, ReadError},
-    units::{Offset, ScheduleId, TimestampMs},
 };
 
 use super::{

@@ -3,6 +3,7 @@
 use std::{collections::BTreeMap, ops::ControlFlow};
 
 use bytes::Bytes;
+use common::units::{Offset, ScheduleId, TimestampMs};
 use kafka_compat::{
     record_headers::{
         CANCEL, HeaderRules, MISSED, OCCURRENCE_OF, RENAMED, SCHEDULE_KEY, SET_ASIDE,
@@ -19,7 +20,6 @@ use storage::{
     },
     log::{Log, ReadError},
     record::{Record, RecordIter},
-    units::{Offset, ScheduleId, TimestampMs},
 };
 
 use crate::held::{HeldError, RecoveryError, frames::fired_key, read::HeldRecord};

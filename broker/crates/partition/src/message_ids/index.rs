@@ -26,16 +26,13 @@ use std::{
     },
 };
 
+use common::{blocking, units::PartitionKey};
 use kafka_compat::message_ids::{MessageId, MessageIdHash};
 use parking_lot::{Mutex, RwLock};
 use scheduler::Clock;
-use storage::{
-    blocking,
-    kv::{
-        KvError,
-        runs::{Owner, Run, Runs},
-    },
-    units::PartitionKey,
+use storage::kv::{
+    KvError,
+    runs::{Owner, Run, Runs},
 };
 use telemetry::{IndexStats, Metrics};
 use tokio::sync::Notify;
@@ -195,7 +192,7 @@ impl MessageIdIndex {
     }
 
     /// Removes the ids of a deleted topic.
-    pub fn remove_topic(&self, topic: storage::units::TopicId) -> Result<(), KvError> {
+    pub fn remove_topic(&self, topic: common::units::TopicId) -> Result<(), KvError> {
         // A run that is being written could add ids of the topic again.
         let _one = self.running.lock();
         let of_topic: Vec<PartitionKey> = {

@@ -4,6 +4,7 @@
 
 use std::{ops::ControlFlow, sync::Arc};
 
+use common::units::{Offset, PartitionKey, TimestampMs};
 use kafka_compat::{
     message_ids::{MessageId, MessageIdHash},
     record_headers::SCHEDULE_KEY,
@@ -14,7 +15,6 @@ use storage::{
     frame::{ForgetFrame, FrameError, HoldFrame},
     kv::KvError,
     log::{AppendTime, Log, ReadError, ScanItem},
-    units::{Offset, PartitionKey, TimestampMs},
 };
 use thiserror::Error;
 

@@ -6,13 +6,10 @@ use std::{
     sync::Arc,
 };
 
+use common::units::{Offset, TimestampMs};
 use indexmap::IndexMap;
 use kafka_compat::message_ids::MessageId;
-use storage::{
-    control::MarkerKind,
-    kv::runs::Owner,
-    units::{Offset, TimestampMs},
-};
+use storage::{control::MarkerKind, kv::runs::Owner};
 
 use super::{
     index::Mark,

@@ -1,6 +1,7 @@
 //! The record that has a message id, and how the index stores it.
 
-use storage::{kv::runs, units::Offset};
+use common::units::Offset;
+use storage::kv::runs;
 
 /// A forgotten id is stored with this offset. It is not removed, since an older run of the index may still have it.
 const FORGOTTEN: i64 = -1;

@@ -2,12 +2,9 @@
 
 use std::{io, sync::atomic::Ordering};
 
-use common::effect::Effect;
+use common::{effect::Effect, units::TimestampMs};
 use kafka_compat::records::BatchReport;
-use storage::{
-    log::{AppendError, Frame, Noted, Origin, Unit},
-    units::TimestampMs,
-};
+use storage::log::{AppendError, Frame, Noted, Origin, Unit};
 
 use super::Partition;
 use crate::{

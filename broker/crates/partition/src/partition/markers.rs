@@ -3,12 +3,14 @@
 //! The coordinator has decided the commit, and sends the marker until it is written. So a step is never undone, and the next leader continues with
 //! the commands that its log has not settled.
 
+use common::{
+    blocking,
+    units::{Offset, Producer, TimestampMs},
+};
 use parking_lot::MutexGuard;
 use storage::{
-    blocking,
     control::{Marker, MarkerKind},
     log::{AppendError, Origin},
-    units::{Offset, Producer, TimestampMs},
 };
 
 use super::{Ended, Partition};

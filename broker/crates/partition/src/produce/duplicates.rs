@@ -2,14 +2,13 @@
 
 use std::{collections::HashMap, io};
 
-use common::effect::Effect;
-use kafka_compat::records::{self, BatchReport, Checked, HeldBatch, MessageIds, Refusal};
-use storage::{
-    batch::BatchView,
+use common::{
     blocking,
-    log::AppendError,
+    effect::Effect,
     units::{Offset, ScheduleId, TimestampMs},
 };
+use kafka_compat::records::{self, BatchReport, Checked, HeldBatch, MessageIds, Refusal};
+use storage::{batch::BatchView, log::AppendError};
 use tokio::time::Instant;
 
 use super::{AppendedBatch, Attempt, ProduceError, ProducedBatch};

@@ -4,12 +4,12 @@ mod duplicates;
 pub(crate) mod limits;
 
 use bytes::Bytes;
+use common::units::{DueTime, TimestampMs};
 use kafka_compat::records::{self, BatchReport, Checked, RecordRules, Refusal};
 use settings::TopicConfig;
 use storage::{
     batch::BatchHeader,
     log::{AppendError, Guard, Origin},
-    units::{DueTime, TimestampMs},
 };
 use tokio::{
     sync::futures::Notified,

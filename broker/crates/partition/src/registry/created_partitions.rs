@@ -8,13 +8,13 @@
 
 use std::{collections::HashMap, io, path::PathBuf, sync::Arc};
 
+use common::units::TopicId;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use storage::{
     checkpoint,
     disk::{Disk, read_all},
     sealed,
-    units::TopicId,
 };
 
 const VERSION: u32 = 1;

@@ -6,13 +6,13 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use common::units::{PartitionKey, TopicId};
 use metadata::{Image, Topic};
 use serde::{Deserialize, Serialize};
 use storage::{
     checkpoint,
     disk::{Disk, OpenMode},
     log::{SEGMENT_HEADER_LEN, SegmentHeader},
-    units::{PartitionKey, TopicId},
 };
 
 /// `meta/partition.json` in the folder.

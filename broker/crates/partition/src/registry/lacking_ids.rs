@@ -3,14 +3,11 @@
 use std::sync::{Arc, atomic::Ordering::Relaxed};
 
 use anyhow::{Context, ensure};
+use common::units::{Offset, PartitionKey, TopicId};
 use metadata::Image;
 use replication::lacking_ids::{Lack, expiry};
 use settings::TopicConfig;
-use storage::{
-    kv::KvError,
-    log::Log,
-    units::{Offset, PartitionKey, TopicId},
-};
+use storage::{kv::KvError, log::Log};
 
 use super::Registry;
 use crate::{

@@ -5,12 +5,12 @@
 
 use std::path::PathBuf;
 
+use common::units::PartitionKey;
 use metadata::{Image, PartitionState, Topic};
 use settings::UNCLEAN_ELECTIONS;
 use storage::{
     disk::Disk,
     log::{SegmentsLeft, segments_left},
-    units::PartitionKey,
 };
 use thiserror::Error;
 

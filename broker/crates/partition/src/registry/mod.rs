@@ -18,6 +18,7 @@ use std::{
     sync::{Arc, atomic::AtomicBool},
 };
 
+use common::units::{PartitionKey, TimestampMs, TopicId};
 use metadata::{Image, Topic};
 use parking_lot::{Mutex, RwLock};
 use scheduler::Clock;
@@ -26,7 +27,6 @@ use storage::{
     data_dir::DataDir,
     disk::{Disk, DiskSpace},
     log::{FlushPolicy, Log, Syncer},
-    units::{PartitionKey, TimestampMs, TopicId},
 };
 use telemetry::Metrics;
 use tokio::sync::watch;

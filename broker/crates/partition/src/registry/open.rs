@@ -2,14 +2,12 @@
 
 use std::{path::Path, sync::Arc};
 
+use common::units::{LeaderEpoch, Offset, PartitionKey};
 use metadata::Topic;
 use replication::lacking_ids::Lack;
 use scheduler::{StoreOptions, TimerStore};
 use settings::TopicConfig;
-use storage::{
-    log::{Log, LogOptions, NeededRecords, Role, SegmentsLeft, segments_left},
-    units::{LeaderEpoch, Offset, PartitionKey},
-};
+use storage::log::{Log, LogOptions, NeededRecords, Role, SegmentsLeft, segments_left};
 use tracing::{error, info, warn};
 
 use super::{

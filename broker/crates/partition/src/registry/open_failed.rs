@@ -2,12 +2,12 @@
 
 use std::io;
 
+use common::units::LeaderEpoch;
 use scheduler::StoreError;
 use storage::{
     disk::is_of_place,
     kv::KvError,
     log::{AppendError, OpenError},
-    units::LeaderEpoch,
 };
 use thiserror::Error;
 

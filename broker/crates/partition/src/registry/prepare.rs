@@ -14,14 +14,11 @@ use std::{
     time::Duration,
 };
 
+use common::units::{Offset, PartitionKey};
 use parking_lot::{Mutex, MutexGuard};
 use scheduler::{StoreError, StoreOptions, TimerStore};
 use settings::TopicConfig;
-use storage::{
-    kv::KvError,
-    log::RetentionRules,
-    units::{Offset, PartitionKey},
-};
+use storage::{kv::KvError, log::RetentionRules};
 use thiserror::Error;
 use tokio_util::sync::CancellationToken;
 use tracing::{error, info, warn};

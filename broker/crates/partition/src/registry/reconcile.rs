@@ -11,13 +11,13 @@ use std::{
     },
 };
 
-use metadata::{Image, Topic};
-use replication::repair;
-use settings::{Config, TopicConfig};
-use storage::{
+use common::{
     parallel::for_each_parallel,
     units::{LeaderEpoch, PartitionKey, TopicId},
 };
+use metadata::{Image, Topic};
+use replication::repair;
+use settings::{Config, TopicConfig};
 use tracing::{info, warn};
 
 use super::{

@@ -6,8 +6,8 @@
 
 use std::{io, path::Path, sync::atomic::Ordering};
 
+use common::units::{PartitionKey, TopicId};
 use metadata::{Image, Topic};
-use storage::units::{PartitionKey, TopicId};
 use tracing::{error, info, warn};
 
 use super::{

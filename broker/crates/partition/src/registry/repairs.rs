@@ -13,10 +13,10 @@ use std::{
     time::Duration,
 };
 
-use common::Retry;
+use common::{Retry, units::PartitionKey};
 use metadata::{Image, PartitionState, Topic};
 use replication::repair::Condition;
-use storage::{checkpoint, disk::read_all, journal, log::Log, units::PartitionKey};
+use storage::{checkpoint, disk::read_all, journal, log::Log};
 use tokio::time::Instant;
 use tracing::{info, warn};
 

@@ -2,6 +2,7 @@
 
 use std::{fs, path::PathBuf};
 
+use common::units::Offset;
 use metadata::{ClusterChange, Command, PartitionChange, PartitionState};
 use replication::repair::Condition;
 use scheduler::{ManualClock, StoreOptions, TimerStore};
@@ -9,7 +10,6 @@ use settings::load;
 use storage::{
     disk::RealDisk,
     log::{LogDescription, SyncerOptions},
-    units::Offset,
 };
 use tempfile::TempDir;
 use tokio_util::sync::CancellationToken;

@@ -2,11 +2,11 @@
 
 use std::io;
 
-use storage::{
-    log::{Needs, Retained},
+use common::{
     parallel::for_each_parallel,
     units::{Offset, TimestampMs},
 };
+use storage::log::{Needs, Retained};
 use tokio_util::sync::CancellationToken;
 use tracing::debug;
 use tracing::{error, info, warn};

@@ -2,8 +2,10 @@
 
 use std::io::{self, IoSlice};
 
+use common::units::Offset;
+
 use super::{AppendMark, EVERY_MS, LogFiles, MARK, MARK_LEN, MARKS_MAX, read};
-use crate::{disk::OpenMode, units::Offset};
+use crate::disk::OpenMode;
 
 /// The end of a file of marks.
 #[derive(Debug, Default)]

@@ -9,9 +9,9 @@
 use std::ops::Range;
 
 use bytes::Buf;
+use common::units::Offset;
 
 use super::{SegmentIndex, seal, unseal};
-use crate::units::Offset;
 
 const COUNTS_MAGIC: &[u8; 8] = b"CRNCNT1\0";
 

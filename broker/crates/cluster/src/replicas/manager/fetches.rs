@@ -1,12 +1,13 @@
 //! Answers the fetches and takes in the acks of other replicas.
 
 use bytes::Bytes;
+use common::units::PartitionKey;
 use peers::{Payload, Responder};
 use replication::{
     fetch::{Ack, FetchRefusal},
     push::Position,
 };
-use storage::{log::LogDescription, units::PartitionKey};
+use storage::log::LogDescription;
 
 use super::{ReplicaManager, partition_of, rules_of};
 use crate::replicas::{

@@ -19,6 +19,7 @@ mod sync;
 use std::collections::{BTreeMap, HashMap, HashSet};
 
 use bytes::Bytes;
+use common::units::TimestampMs;
 use indexmap::IndexMap;
 use kafka_compat::{
     fields::FieldReader,
@@ -29,13 +30,11 @@ use kafka_compat::{
     },
 };
 use scheduler::TimingWheel;
-use storage::units::TimestampMs;
+use settings::GroupConfig;
 
 use self::pending_joins::PendingJoins;
 pub(super) use self::{convert::Converted, member::Member};
 pub use self::{join::JoinRequest, leave::Leaving, member::Identity, sync::SyncRequest};
-use settings::GroupConfig;
-
 use super::{
     deadline::Deadline,
     record::{self, GroupValue, MemberValue},

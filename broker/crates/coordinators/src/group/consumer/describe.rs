@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use common::units::TopicId;
 use kafka_compat::protocol::{
     messages::consumer_group_describe_response::{
         Assignment, DescribedGroup, Member as Described, TopicPartitions,
@@ -10,7 +11,6 @@ use kafka_compat::protocol::{
 };
 use metadata::Image;
 use settings::ConsumerConfig;
-use storage::units::TopicId;
 
 use super::{ConsumerGroup, Member, member::without_epochs, target::preferred_assignor};
 use crate::group::{

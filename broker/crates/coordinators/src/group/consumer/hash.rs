@@ -58,8 +58,8 @@ fn put_string(bytes: &mut Vec<u8>, text: &str) {
 mod tests {
     use std::collections::BTreeMap;
 
+    use common::units::TopicId;
     use metadata::Command;
-    use storage::units::TopicId;
 
     use super::*;
 

@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 
+use common::units::TopicId;
 use kafka_compat::protocol::error::ResponseError as Kafka;
-use storage::units::TopicId;
 
 use super::{
     ConsumerContext, ConsumerDeadline, ConsumerGroup, Member, Outcome, Timer,

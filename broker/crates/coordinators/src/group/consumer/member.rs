@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use storage::units::TopicId;
+use common::units::TopicId;
 
 /// Partitions of topics, each with the epoch at which the member got it.
 pub(in crate::group) type Owned = BTreeMap<TopicId, BTreeMap<i32, i32>>;

@@ -33,6 +33,13 @@ mod target;
 pub(super) mod tests;
 mod validate;
 
+use std::collections::{BTreeMap, HashMap};
+
+use common::units::{TimestampMs, TopicId};
+use metadata::Image;
+use scheduler::TimingWheel;
+use settings::ConsumerConfig;
+
 pub use self::protocol::read_assignment;
 pub use self::{
     heartbeat::{ConsumerHeartbeatRequest, ConsumerHeartbeatResponse, Refused},
@@ -44,14 +51,6 @@ pub(super) use self::{
     record::{DecodedRecord, key, read, value},
     validate::{invalid, refuse_blank},
 };
-
-use std::collections::{BTreeMap, HashMap};
-
-use metadata::Image;
-use scheduler::TimingWheel;
-use settings::ConsumerConfig;
-use storage::units::{TimestampMs, TopicId};
-
 use self::{
     member::{Owned, Target},
     record::{RecordContent, Resolved},

@@ -9,9 +9,9 @@
 //! The codec is not used, since it allocates as many elements as a count announces.
 
 use bytes::{Buf, Bytes};
+use common::units::TopicId;
 use kafka_compat::fields::{FieldReader, FieldWriter};
 use metadata::Image;
-use storage::units::TopicId;
 
 use super::member::Target;
 

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use common::units::TopicId;
 use metadata::Image;
-use storage::units::TopicId;
 
 use super::{
     ConsumerGroup, Member, Refused,

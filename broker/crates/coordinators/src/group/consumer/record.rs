@@ -365,7 +365,7 @@ fn read_regex(value: &mut FieldReader) -> Option<Resolved> {
 
 #[cfg(test)]
 mod tests {
-    use storage::units::TopicId;
+    use common::units::TopicId;
 
     use super::*;
 

@@ -9,10 +9,10 @@ use std::{
     sync::{Arc, Mutex},
 };
 
+use common::units::{TimestampMs, TopicId};
 use kafka_compat::protocol::error::ResponseError as Kafka;
 use metadata::{Command, Image};
 use settings::{Config, LiveConfig, load};
-use storage::units::{TimestampMs, TopicId};
 
 use super::{ConsumerHeartbeatRequest, ConsumerHeartbeatResponse, Images, Refused};
 use crate::{

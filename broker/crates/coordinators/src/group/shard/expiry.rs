@@ -6,7 +6,7 @@
 
 use std::collections::{HashMap, HashSet};
 
-use storage::units::{DueTime, TimestampMs, TopicId};
+use common::units::{DueTime, TimestampMs, TopicId};
 
 use super::{Decision, GroupShard};
 use crate::{

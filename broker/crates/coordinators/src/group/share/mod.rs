@@ -11,7 +11,7 @@ mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use storage::units::TopicId;
+use common::units::TopicId;
 
 pub(super) use self::record::read;
 pub use self::{

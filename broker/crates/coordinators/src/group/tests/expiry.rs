@@ -1,6 +1,6 @@
 //! Tests how held records delay the expiry of offsets. The retention is seven days.
 
-use storage::units::{DueTime, TopicId};
+use common::units::{DueTime, TopicId};
 
 use super::*;
 use crate::group::{DueTimes, TopicDue};

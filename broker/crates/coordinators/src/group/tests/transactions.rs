@@ -15,7 +15,7 @@ impl World {
     fn send_offset(&mut self, producer_id: i64, offset: i64) -> Vec<Entry> {
         let commit = Commit {
             topic: "t".into(),
-            topic_id: storage::units::TopicId::from_u128(1),
+            topic_id: common::units::TopicId::from_u128(1),
             partition: 0,
             offset,
             leader_epoch: -1,
@@ -103,7 +103,7 @@ fn an_offset_knows_the_id_of_its_topic_after_a_restart() {
     world.commit(&Identity::default(), -1, 100).unwrap();
     let world = world.restarted();
     let removals = |current: u128| {
-        let current = storage::units::TopicId::from_u128(current);
+        let current = common::units::TopicId::from_u128(current);
         world
             .shard
             .removals_of_topics(&|_, id| id != Some(current))

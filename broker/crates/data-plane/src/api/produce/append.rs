@@ -2,7 +2,10 @@
 
 use std::{sync::Arc, time::Duration};
 
-use common::effect::{self, Effect};
+use common::{
+    effect::{self, Effect},
+    units::{DueTime, PartitionKey, TimestampMs},
+};
 use kafka_compat::{
     protocol::{
         messages::{
@@ -22,7 +25,6 @@ use settings::TopicConfig;
 use storage::{
     batch::BatchHeader,
     log::{AppendError, Guard},
-    units::{DueTime, PartitionKey, TimestampMs},
 };
 use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;

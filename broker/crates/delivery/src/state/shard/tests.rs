@@ -1,6 +1,6 @@
 //! Tests calls that arrive late or twice.
 
-use storage::units::TimestampMs;
+use common::units::TimestampMs;
 
 use super::*;
 use crate::state::{ParkedSummary, Plan};

@@ -9,6 +9,10 @@ use std::{
     sync::Arc,
 };
 
+use common::{
+    blocking::{lock_in_place, run_in_place},
+    units::{Offset, PartitionKey, TimestampMs},
+};
 use kafka_compat::{
     record_headers::{Arrival, HeaderRules},
     records::{self, Checked, RecordRules, Refusal},
@@ -16,11 +20,7 @@ use kafka_compat::{
 use metadata::Image;
 use parking_lot::Mutex;
 use partition::{AppendedUnit, NotAppended, OffsetAndEpoch, Once, Partition, held::accept};
-use storage::{
-    blocking::{lock_in_place, run_in_place},
-    log::Origin,
-    units::{Offset, PartitionKey, TimestampMs},
-};
+use storage::log::Origin;
 
 use super::{
     calls::{AppendRequest, BeginRequest, Begun, Session},
@@ -308,7 +308,7 @@ mod tests {
         let sessions = Sessions::default();
         let mut image = Image::default();
         let key = PartitionKey {
-            topic: storage::units::TopicId::nil(),
+            topic: common::units::TopicId::nil(),
             index: 0,
         };
         let other = PartitionKey { index: 1, ..key };

@@ -6,13 +6,11 @@
 //! ```
 
 use bytes::{Buf, BufMut, Bytes};
+use common::units::{Offset, PartitionKey};
 use metadata::JobProgress;
 use peers::{Payload, split_head, with_head};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
-use storage::{
-    record::RecordIter,
-    units::{Offset, PartitionKey},
-};
+use storage::record::RecordIter;
 
 use super::{super::Wanted, error::JobError};
 use crate::replay::replayed::Replayed;

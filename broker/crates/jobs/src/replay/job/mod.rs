@@ -27,10 +27,12 @@ use std::{
 };
 
 use bytes::Bytes;
+use common::units::PartitionKey;
 use futures::future::{join_all, try_join_all};
+use metadata::{Command, JobCommand, JobProgress, JobSpan, JobSpec, JobState, Outcome, ReplayJob};
 use parking_lot::Mutex;
+use partition::Partition;
 use peers::Payload;
-use storage::units::PartitionKey;
 use tokio::{sync::Notify, time::timeout};
 
 use self::{
@@ -38,9 +40,6 @@ use self::{
     partitions::Partitions,
 };
 pub use self::{error::JobError, partitions::JobContext};
-use metadata::{Command, JobCommand, JobProgress, JobSpan, JobSpec, JobState, Outcome, ReplayJob};
-use partition::Partition;
-
 use super::{
     Wanted,
     cursor::Cursor,

@@ -2,12 +2,12 @@
 
 use std::{sync::Arc, time::Duration};
 
+use common::units::{PartitionKey, TopicId};
 use metadata::{Image, Metadata, ProducerIds, ReplayJob};
 use partition::{OffsetAndEpoch, Partition, Registry, Slot, firing::fire_loop::FireHandle};
 use peers::Kind;
 use scheduler::Clock;
 use settings::LiveConfig;
-use storage::units::{PartitionKey, TopicId};
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use partition::Partition;
-use storage::{
+use common::{
     blocking::run_in_place,
     units::{Offset, PartitionKey},
 };
+use partition::Partition;
 
 use super::{
     super::{cursor::Cursor, memory::Share},

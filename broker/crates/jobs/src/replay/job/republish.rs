@@ -1,7 +1,7 @@
 //! Changes replayed records for the target: their headers, partition and batch. These functions are pure.
 
 use bytes::Bytes;
-use common::partitioner::Partitioner;
+use common::{partitioner::Partitioner, units::TimestampMs};
 use kafka_compat::record_headers::{
     APPLIED, DELIVER_AFTER, DELIVER_AT, DELIVER_BY, DELIVER_SPREAD, PREFIX, SCHEDULE_KEY,
 };
@@ -9,7 +9,6 @@ use metadata::{JobDeliver, JobSpec};
 use storage::{
     batch::{BatchHeader, MAGIC_V2, build_batch},
     record::{Header, Record},
-    units::TimestampMs,
 };
 
 use crate::replay::replayed::Replayed;
@@ -163,7 +162,8 @@ pub(super) fn offset_of(sequence: i32, from: i64) -> i64 {
 
 #[cfg(test)]
 mod tests {
-    use storage::{batch::BatchView, units::Offset};
+    use common::units::Offset;
+    use storage::batch::BatchView;
 
     use super::*;
 

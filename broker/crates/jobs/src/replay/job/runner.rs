@@ -11,12 +11,10 @@ use std::{
     sync::Arc,
 };
 
+use common::units::{PartitionKey, TimestampMs};
 use futures::future::try_join_all;
 use metadata::{JobProgress, JobSpec, ReplayJob};
-use storage::{
-    record::Header,
-    units::{PartitionKey, TimestampMs},
-};
+use storage::record::Header;
 
 use super::{
     calls::{AppendRequest, BeginRequest, Begun, ReadRequest, Session},
@@ -401,7 +399,8 @@ fn sources(job: &ReplayJob, begun: &[(PartitionKey, Begun)]) -> Vec<Source> {
 
 #[cfg(test)]
 mod tests {
-    use storage::{record::Record, units::Offset};
+    use common::units::Offset;
+    use storage::record::Record;
 
     use super::*;
 

@@ -8,9 +8,9 @@ use std::{
     },
 };
 
+use common::units::{PartitionKey, TimestampMs};
 use parking_lot::Mutex;
 use scheduler::Clock;
-use storage::units::{PartitionKey, TimestampMs};
 use tokio::sync::{Notify, oneshot};
 
 use super::{EpochKey, FireLoop, epoch_key};

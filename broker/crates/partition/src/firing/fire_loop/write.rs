@@ -2,12 +2,10 @@
 
 use std::{sync::Arc, time::Duration};
 
+use common::units::{DueTime, TimestampMs};
 use replication::takeover::FIRE_AHEAD_MS_MAX;
 use scheduler::{TimerEntry, TimerKey};
-use storage::{
-    log::{AppendError, Noted},
-    units::{DueTime, TimestampMs},
-};
+use storage::log::{AppendError, Noted};
 use tracing::{error, warn};
 
 use super::{FireLoop, Fired, RECORDS_PER_TURN_MAX};
@@ -254,8 +252,8 @@ fn frames(due: Vec<TimerEntry>, now: TimestampMs) -> Vec<Vec<TimerEntry>> {
 
 #[cfg(test)]
 mod tests {
+    use common::units::{DueTime, Offset, ScheduleId};
     use scheduler::{HoldPlace, TimerKey};
-    use storage::units::{DueTime, Offset, ScheduleId};
 
     use super::*;
 

@@ -1,12 +1,12 @@
 //! Tests of cancels, schedule keys and schedules in transactions.
 
+use common::units::Producer;
 use storage::{
     batch::ATTR_TRANSACTIONAL,
     control::{
         Marker,
         MarkerKind::{Abort, Commit},
     },
-    units::Producer,
 };
 
 use super::{

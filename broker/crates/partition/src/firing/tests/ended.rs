@@ -1,7 +1,7 @@
 //! Tests of schedules that are sent again after their end.
 
+use common::units::DueTime;
 use scheduler::TimerKey;
-use storage::units::DueTime;
 
 use super::{
     copied_forward::{retain, world},

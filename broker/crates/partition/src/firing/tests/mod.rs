@@ -18,11 +18,9 @@ mod waiting;
 use std::{collections::BTreeMap, sync::Arc};
 
 use bytes::Bytes;
+use common::units::{DueTime, Offset, ScheduleId, TimestampMs};
 use scheduler::TimerKey;
-use storage::{
-    disk::{Disk, crash::CrashDisk},
-    units::{DueTime, Offset, ScheduleId, TimestampMs},
-};
+use storage::disk::{Disk, crash::CrashDisk};
 
 use crate::{
     held::{

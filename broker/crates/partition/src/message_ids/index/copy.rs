@@ -8,14 +8,12 @@
 use std::collections::BTreeMap;
 
 use anyhow::ensure;
+use common::units::{Offset, PartitionKey};
 use kafka_compat::message_ids::{MessageId, MessageIdHash};
 use serde::{Deserialize, Serialize};
-use storage::{
-    kv::{
-        KvError,
-        runs::{Owner, Run, Value},
-    },
-    units::{Offset, PartitionKey},
+use storage::kv::{
+    KvError,
+    runs::{Owner, Run, Value},
 };
 use tracing::warn;
 
@@ -190,8 +188,8 @@ impl<'a> IncomingIds<'a> {
 mod tests {
     use std::{ops::Range, path::Path, sync::Arc};
 
+    use common::units::{TimestampMs, TopicId};
     use scheduler::ManualClock;
-    use storage::units::{TimestampMs, TopicId};
     use telemetry::Metrics;
 
     use super::*;

@@ -7,6 +7,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use common::units::PartitionKey;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use storage::{
@@ -14,7 +15,6 @@ use storage::{
     disk::RealDisk,
     kv::{self, KvError},
     sealed,
-    units::PartitionKey,
 };
 use tracing::warn;
 

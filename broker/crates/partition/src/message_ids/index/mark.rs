@@ -1,10 +1,8 @@
 //! The mark that the index keeps for each partition.
 
+use common::units::{Offset, PartitionKey};
 use kafka_compat::message_ids::MessageIdHash;
-use storage::{
-    kv::runs::Owner,
-    units::{Offset, PartitionKey},
-};
+use storage::kv::runs::Owner;
 use uuid::Uuid;
 
 /// The names of the marks of partitions begin with this.

@@ -161,8 +161,8 @@ impl MessageIdIndex {
 mod tests {
     use std::{collections::BTreeMap, ops::Range, path::Path};
 
+    use common::units::{Offset, PartitionKey, TimestampMs};
     use scheduler::ManualClock;
-    use storage::units::{Offset, PartitionKey, TimestampMs};
     use telemetry::Metrics;
 
     use super::*;

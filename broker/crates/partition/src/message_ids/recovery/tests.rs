@@ -1,6 +1,7 @@
 use std::path::Path;
 
 use bytes::Bytes;
+use common::units::{DueTime, LeaderEpoch, ScheduleId, TopicId};
 use kafka_compat::record_headers::MESSAGE_ID;
 use scheduler::ManualClock;
 use storage::{
@@ -9,7 +10,6 @@ use storage::{
     frame::{Hold, Holds},
     log::{Frame, LogConfig, LogDescription, LogOptions, Role, Syncer, SyncerOptions, Unit},
     record::{Record, RecordRef},
-    units::{DueTime, LeaderEpoch, ScheduleId, TopicId},
 };
 use telemetry::Metrics;
 

@@ -8,7 +8,7 @@ use std::{
     collections::{BTreeMap, HashMap},
 };
 
-use storage::units::TopicId;
+use common::units::TopicId;
 
 use super::Group;
 use crate::group::consumer::member::Target;

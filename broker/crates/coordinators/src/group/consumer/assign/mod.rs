@@ -10,8 +10,8 @@ mod uniform;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
+use common::units::TopicId;
 use settings::Assignor;
-use storage::units::TopicId;
 
 use super::member::Target;
 

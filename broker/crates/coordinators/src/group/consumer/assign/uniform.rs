@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use storage::units::TopicId;
+use common::units::TopicId;
 
 use super::Group;
 use crate::group::consumer::member::Target;

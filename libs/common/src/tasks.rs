@@ -1,6 +1,6 @@
 //! Notes the panics of tasks and threads that outlive a request. The node is not ready after one, since nothing starts such a task again.
 //!
-//! The list belongs to the process, as the panic hook does. This is the lowest crate that has such tasks.
+//! The list belongs to the process, as the panic hook does.
 
 use parking_lot::Mutex;
 

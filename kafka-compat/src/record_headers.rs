@@ -14,7 +14,10 @@ mod set_aside;
 mod values;
 
 pub use common::headers::ID_LEN_MAX;
-use common::units::{DueTime, ScheduleId};
+use common::{
+    header_aliases::{Alias, AliasUnit},
+    units::{DueTime, ScheduleId},
+};
 pub use common::{header_values::MILLIS_MIN, headers::*};
 use storage::record::{Header, HeaderRef, RecordError, RecordRef};
 
@@ -62,69 +65,16 @@ impl HeaderRules {
     }
 }
 
-/// A header of another scheduler that also sets the delivery time (`schedule.header.aliases`).
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Alias {
-    /// The name of the header.
-    pub name: String,
-    /// The unit of its value.
-    pub unit: AliasUnit,
-}
-
-/// The unit of the value of an [`Alias`], which is a number in ASCII decimal.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum AliasUnit {
-    /// `s`: epoch seconds.
-    Seconds,
-    /// `ms`: epoch milliseconds.
-    Millis,
-    /// `after-s`: seconds from arrival.
-    AfterSeconds,
-    /// `after-ms`: milliseconds from arrival.
-    AfterMillis,
-}
-
-impl Alias {
-    /// Parses the setting `schedule.header.aliases`: `name:unit,…`. The error says which part is wrong.
-    pub fn list(text: &str) -> Result<Vec<Self>, String> {
-        let items = text
-            .split(',')
-            .map(str::trim)
-            .filter(|item| !item.is_empty());
-        items
-            .map(|item| {
-                let (name, unit) = item.rsplit_once(':').unwrap_or((item, ""));
-                let unit = match unit {
-                    "s" => AliasUnit::Seconds,
-                    "ms" => AliasUnit::Millis,
-                    "after-s" => AliasUnit::AfterSeconds,
-                    "after-ms" => AliasUnit::AfterMillis,
-                    _ => {
-                        return Err(format!(
-                            "'{item}' is no header name and :s, :ms, :after-s or :after-ms"
-                        ));
-                    }
-                };
-                if name.is_empty() || name.starts_with(PREFIX) {
-                    return Err(format!("'{item}' does not name another scheduler's header"));
-                }
-                let name = name.to_owned();
-                Ok(Self { name, unit })
-            })
-            .collect()
-    }
-
-    fn due(&self, value: &[u8], arrival: Arrival) -> Result<i64, HeaderRefused> {
-        let malformed =
-            || HeaderRefused::Malformed(format!("header {} is no such number", self.name));
-        let number = number(value).and_then(Result::ok).ok_or_else(malformed)?;
-        Ok(match self.unit {
-            AliasUnit::Seconds => number.saturating_mul(1_000),
-            AliasUnit::Millis => number,
-            AliasUnit::AfterSeconds => arrival.after(number.saturating_mul(1_000))?,
-            AliasUnit::AfterMillis => arrival.after(number)?,
-        })
-    }
+/// Returns the due time in the value of an alias.
+fn due_by_alias(alias: &Alias, value: &[u8], arrival: Arrival) -> Result<i64, HeaderRefused> {
+    let malformed = || HeaderRefused::Malformed(format!("header {} is no such number", alias.name));
+    let number = number(value).and_then(Result::ok).ok_or_else(malformed)?;
+    Ok(match alias.unit {
+        AliasUnit::Seconds => number.saturating_mul(1_000),
+        AliasUnit::Millis => number,
+        AliasUnit::AfterSeconds => arrival.after(number.saturating_mul(1_000))?,
+        AliasUnit::AfterMillis => arrival.after(number)?,
+    })
 }
 
 /// The time at which a record arrives. In a cluster, it has two bounds.
@@ -340,7 +290,7 @@ impl<'a> ChronosHeaders<'a> {
                     .alias
                     .and_then(|(at, value)| Some((aliases.get(at)?, value)));
                 match (alias, self.default_delay_ms) {
-                    (Some((alias, at)), _) => alias.due(at, arrival)?,
+                    (Some((alias, at)), _) => due_by_alias(alias, at, arrival)?,
                     (None, Some(delay_ms)) => arrival.after(delay_ms)?,
                     (None, None) => return Ok(None),
                 }

@@ -8,7 +8,7 @@ mod stored;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use common::{record_defaults::RecordDefaults, units::DueTime};
+use common::{header_aliases::Alias, record_defaults::RecordDefaults, units::DueTime};
 use memchr::memmem;
 use storage::batch::{
     ATTR_FIRE, ATTR_HIDDEN, ATTR_LOG_APPEND_TIME, BatchError, BatchHeader, BatchView, HEADER_LEN,
@@ -27,7 +27,7 @@ pub use crate::split::{BatchReport, HeldBatch, Placement, Upsert};
 use crate::{
     compress::{self, Codec, PLAIN_BYTES_MAX},
     message_ids::{MessageId, MessageIdHash},
-    record_headers::{Alias, Arrival, HeaderRules},
+    record_headers::{Arrival, HeaderRules},
     split::{self, Parts},
     walk::{self, Stop},
 };

@@ -13,8 +13,9 @@ use kafka_compat::protocol::{
     protocol::StrBytes,
 };
 use metadata::{Command, Image, Outcome};
+use partition::TopicConfig;
 use security::acl::{Operation, Resource};
-use settings::{TopicConfig, topic_config::PARTITION_CHECK};
+use settings::topic_config::PARTITION_CHECK;
 
 use super::{
     authorized,

@@ -1,11 +1,11 @@
 //! Makes the headers of a record that is set aside: it has an invalid header, and is held until an operator decides about it.
 
 use bytes::Bytes;
-use common::units::DueTime;
+use common::{header_aliases::Alias, units::DueTime};
 use storage::record::{Header, RecordError, RecordRef};
 
 use super::{
-    Alias, ChronosHeaders, MESSAGE_ID, SET_ASIDE, is_reserved,
+    ChronosHeaders, MESSAGE_ID, SET_ASIDE, is_reserved,
     names::{self, Name},
 };
 

@@ -301,7 +301,7 @@ fn a_topic_can_obey_copies() {
 #[test]
 fn a_restored_record_keeps_its_headers_without_their_effects() {
     let rules = RecordRules {
-        aliases: crate::record_headers::Alias::list("x-delay:after-s")
+        aliases: common::header_aliases::Alias::list("x-delay:after-s")
             .unwrap()
             .into(),
         ..rules()

@@ -3,6 +3,7 @@
 pub mod applied;
 pub mod blocking;
 pub mod effect;
+pub mod header_aliases;
 pub mod header_values;
 pub mod headers;
 mod memory;

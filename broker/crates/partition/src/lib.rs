@@ -50,6 +50,7 @@ mod reserve;
 pub mod testing;
 #[cfg(test)]
 mod tests;
+mod topic_config;
 mod workers;
 
 pub use self::by_time::{SearchError, TimedOffset};
@@ -67,4 +68,5 @@ pub use produce::{AppendedBatch, ProduceError, ProducedBatch};
 pub use registry::missing_folder::{how_to_give_up, waits_for_replica};
 pub use registry::{BUSY_LOG_BYTES, Offline, Registry, RegistryOptions, Slot, UNSYNCED_BYTES};
 pub use replica::Replica;
+pub use topic_config::TopicConfig;
 pub use workers::{WorkPermit, wait_for_workers};

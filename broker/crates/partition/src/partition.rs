@@ -13,12 +13,11 @@ use std::{
 
 use common::units::{LeaderEpoch, Offset, PartitionKey, TimestampMs};
 use parking_lot::RwLock;
-use settings::TopicConfig;
 use storage::log::{AppendError, FlushPolicy, Log, Needs, Offsets, Retained, RetentionRules, Role};
 use telemetry::TopicMetrics;
 
 use crate::{
-    OffsetAndEpoch,
+    OffsetAndEpoch, TopicConfig,
     confirmations::{Confirmation, Confirmations},
     dedup::{Dedup, DedupState, flush::Flushed},
     earlier_keys::EarlierKeys,

@@ -6,10 +6,9 @@ use std::sync::{Arc, atomic::AtomicI64};
 
 use common::units::{LeaderEpoch, PartitionKey};
 use metadata::is_internal;
-use settings::TopicConfig;
 use storage::log::Log;
 
-use crate::registry::prepare::Preparation;
+use crate::{TopicConfig, registry::prepare::Preparation};
 
 /// A partition that this node follows.
 #[derive(Clone, Debug)]

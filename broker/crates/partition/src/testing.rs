@@ -18,7 +18,7 @@ use kafka_compat::{
     records::{self, Checked, RecordRules},
 };
 use scheduler::{ManualClock, StoreOptions};
-use settings::{Config, TopicConfig, load};
+use settings::{Config, load};
 use storage::{
     batch::{ATTR_TRANSACTIONAL, BatchHeader, build_batch},
     control::{Marker, MarkerKind},
@@ -30,7 +30,7 @@ use telemetry::Metrics;
 use tempfile::TempDir;
 
 use crate::{
-    AppendedUnit, DedupState, Once, Partition,
+    AppendedUnit, DedupState, Once, Partition, TopicConfig,
     firing::{
         fire_loop::{FireHandle, FireLoop},
         show_loop::ShowLoop,

@@ -2,8 +2,6 @@
 
 use std::time::Duration;
 
-use storage::log::BYTES_PER_KEY;
-
 use crate::{ConfigError, Loaded};
 
 /// The settings of the cleaner, which compacts logs.
@@ -32,10 +30,5 @@ impl CleanerConfig {
             )]
             bytes_per_second: l.number::<f64>("log.cleaner.io.max.bytes.per.second")? as u64,
         })
-    }
-
-    /// Returns how many different keys one pass over a log can remember.
-    pub fn keys_max(&self) -> usize {
-        (self.dedupe_buffer_bytes / BYTES_PER_KEY).max(1)
     }
 }

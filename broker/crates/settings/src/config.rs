@@ -2,9 +2,8 @@
 
 use std::{collections::BTreeMap, path::PathBuf, str::FromStr, sync::Arc, time::Duration};
 
-use kafka_compat::record_headers::Alias;
+use common::header_aliases::Alias;
 use recurrence::Zones;
-
 use security::secret::Secret;
 
 use crate::{

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! defaults, settings file, environment, --set, changes by clients ──load──> Loaded (text) ──> Config (typed) ──> LiveConfig
-//! Config, own settings of a topic ──> TopicConfig (typed)
+//! Config, own settings of a topic ──> the values of the topic (text), which `partition` parses
 //! ```
 //! If several sources have a value for a setting, the last of them is in force. Settings have Kafka's names where Kafka has the setting; in the
 //! environment, `a.b` is `CHRONOS_A_B`. The node does not start if a setting is unknown, or if settings contradict each other.
@@ -77,5 +77,4 @@ pub use shared_names::{
 };
 pub use sources::{Sources, load};
 pub use suggest::nearest;
-pub use topic_config::TopicConfig;
 pub use transactions::TransactionConfig;

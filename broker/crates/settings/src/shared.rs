@@ -84,7 +84,7 @@ mod tests {
     use std::collections::BTreeMap;
 
     use super::*;
-    use crate::{LiveConfig, TopicConfig, load};
+    use crate::{LiveConfig, load, topic_config};
 
     fn config(set: &[&str]) -> Config {
         let set: Vec<String> = set.iter().map(|s| (*s).to_owned()).collect();
@@ -139,7 +139,11 @@ mod tests {
             "default.replication.factor=2",
         ]);
         let (live, none) = (LiveConfig::new(own.clone()), BTreeMap::new());
-        let topic = |config: &Config| TopicConfig::resolve(&none, config);
+        let topic = |config: &Config| {
+            let entries = topic_config::describe(&none, config).into_iter();
+            let values = entries.map(|entry| (entry.name, entry.value));
+            values.collect::<BTreeMap<_, _>>()
+        };
         live.follow(&BTreeMap::new(), &founder.shared_values());
         assert_eq!(topic(&live.get()), topic(&founder));
         assert_eq!(live.get().shared_values(), founder.shared_values());
@@ -156,7 +160,7 @@ mod tests {
             &BTreeMap::from([(String::new(), set)]),
             &founder.shared_values(),
         );
-        assert_eq!(topic(&live.get()).log_config().segment_ms, 7);
+        assert_eq!(topic(&live.get())["segment.ms"].as_deref(), Some("7"));
     }
 
     #[test]

@@ -2,14 +2,12 @@
 
 use common::{
     applied,
+    header_aliases::Alias,
     record_defaults::{RecordDefaults, schedule_key_of},
 };
 
 use super::*;
-use crate::{
-    compress::{self, Codec},
-    record_headers::Alias,
-};
+use crate::compress::{self, Codec};
 
 const DELAY_MS: i64 = 600_000;
 const BOTH: RecordDefaults = RecordDefaults {

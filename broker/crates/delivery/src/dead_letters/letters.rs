@@ -3,9 +3,10 @@
 use std::sync::Arc;
 
 use anyhow::Context;
+use common::header_aliases::Alias;
 use kafka_compat::{
     compress::{Codec, compress},
-    record_headers::{Alias, PREFIX},
+    record_headers::PREFIX,
     records,
 };
 use partition::Partition;

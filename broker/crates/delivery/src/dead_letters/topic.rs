@@ -3,9 +3,10 @@
 use std::sync::Arc;
 
 use metadata::{Image, Topic};
+use partition::TopicConfig;
 use security::{Session, acl::Operation};
 use settings::{
-    Config, TopicConfig,
+    Config,
     share_groups::{DEAD_LETTER_ENABLE, DEAD_LETTER_TOPIC, dead_letter_topic},
 };
 

@@ -21,7 +21,7 @@ use kafka_compat::{
 };
 use metadata::is_internal;
 use scheduler::RunPlaces;
-use settings::{CleanerConfig, LiveConfig, TopicConfig};
+use settings::{CleanerConfig, LiveConfig};
 use storage::{
     batch::BatchView,
     log::{Compacted, CompactionHooks, CompactionRules, Dirt, Log, ReadError},
@@ -32,7 +32,8 @@ use tracing::{error, info};
 
 use super::pace::{self, Pace};
 use crate::{
-    Flushed, Partition, Registry, Replica, held::HeldState, offset_and_epoch::has_replicas,
+    Flushed, Partition, Registry, Replica, TopicConfig, held::HeldState,
+    offset_and_epoch::has_replicas,
 };
 
 /// The longest pause after repeated failures of a log.

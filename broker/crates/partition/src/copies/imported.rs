@@ -6,11 +6,10 @@ use kafka_compat::record_headers::{
     ChronosHeaders, HeaderRefused, HeaderRules, REPEAT_STATE, SCHEDULE_KEY, first_occurrence,
 };
 use recurrence::{AHEAD_MS, Held, Schedule};
-use settings::TopicConfig;
 use storage::record::Record;
 
 use super::record::{self, set_header};
-use crate::held::read::HeldRecord;
+use crate::{TopicConfig, held::read::HeldRecord};
 
 /// A record of a file.
 #[derive(Debug)]

@@ -10,10 +10,9 @@ use kafka_compat::{
     },
 };
 use recurrence::{PAUSED_DUE, State, Zones};
-use settings::TopicConfig;
 use storage::{batch::HEADER_LEN, record::Record};
 
-use crate::held::read::HeldRecord;
+use crate::{TopicConfig, held::read::HeldRecord};
 
 /// The broker may have added so many bytes of headers to a record that had the largest size.
 const OWN_HEADERS_BYTES: usize = 1_024;

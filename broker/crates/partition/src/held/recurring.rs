@@ -7,7 +7,6 @@ use common::units::TimestampMs;
 use kafka_compat::record_headers::{ChronosHeaders, HeaderRefused, REPEAT_STATE, SCHEDULE_KEY};
 use recurrence::{Changed, Held, Schedule, State, Zones};
 use scheduler::{ENDED, TimerEntry};
-use settings::TopicConfig;
 use storage::log::AppendError;
 
 use super::{
@@ -17,6 +16,7 @@ use super::{
     read::{HeldRecord, Loader},
     state::refused,
 };
+use crate::TopicConfig;
 
 /// The clock may have been set back. Records that were fired further ahead than this do not delay new schedules.
 pub(super) const FIRED_AHEAD_MS_MAX: i64 = 60_000;

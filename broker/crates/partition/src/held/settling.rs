@@ -7,7 +7,6 @@ use common::units::{DueTime, ScheduleId, TimestampMs};
 use parking_lot::MutexGuard;
 use recurrence::AHEAD_MS;
 use scheduler::{RunPlaces, TimerEntry};
-use settings::TopicConfig;
 use storage::{
     frame::{CancelAction, CancelTarget, Command, CommandsFrame, Successor},
     log::AppendError,
@@ -24,6 +23,7 @@ use super::{
     schedule_keys::KeyedRecords,
     state::refused,
 };
+use crate::TopicConfig;
 
 /// A step ends when it holds about so many bytes.
 const STEP_BYTES_MAX: usize = 512 << 10;

@@ -1,10 +1,12 @@
 //! Checks a batch against the topic's limits of held records, and against the disk's reserve.
 
-use settings::TopicConfig;
 use storage::log::AppendError;
 
 use super::{ProduceError, ProducedBatch};
-use crate::held::accept::{Accepted, PendingSize};
+use crate::{
+    TopicConfig,
+    held::accept::{Accepted, PendingSize},
+};
 
 impl ProducedBatch<'_> {
     /// Returns why a batch is refused by the topic's limits of held records or by the disk's reserve; `None` if it fits.

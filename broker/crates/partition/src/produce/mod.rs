@@ -6,7 +6,6 @@ pub(crate) mod limits;
 use bytes::Bytes;
 use common::units::{DueTime, TimestampMs};
 use kafka_compat::records::{self, BatchReport, Checked, RecordRules, Refusal};
-use settings::TopicConfig;
 use storage::{
     batch::BatchHeader,
     log::{AppendError, Guard, Origin},
@@ -18,7 +17,7 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    AppendedUnit, NotAppended, Once, Partition, Registry,
+    AppendedUnit, NotAppended, Once, Partition, Registry, TopicConfig,
     firing::fire_loop::Urgency,
     held::accept::{self, Accepted},
     message_ids::Crowded,

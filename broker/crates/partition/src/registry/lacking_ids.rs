@@ -6,12 +6,11 @@ use anyhow::{Context, ensure};
 use common::units::{Offset, PartitionKey, TopicId};
 use metadata::Image;
 use replication::lacking_ids::{Lack, expiry};
-use settings::TopicConfig;
 use storage::{kv::KvError, log::Log};
 
 use super::Registry;
 use crate::{
-    Replica, Slot,
+    Replica, Slot, TopicConfig,
     message_ids::{IdPage, IncomingIds},
 };
 

@@ -22,7 +22,7 @@ use common::units::{PartitionKey, TimestampMs, TopicId};
 use metadata::{Image, Topic};
 use parking_lot::{Mutex, RwLock};
 use scheduler::Clock;
-use settings::{Config, LiveConfig, TopicConfig};
+use settings::{Config, LiveConfig};
 use storage::{
     data_dir::DataDir,
     disk::{Disk, DiskSpace},
@@ -33,7 +33,7 @@ use tokio::sync::watch;
 
 use self::{created_partitions::CreatedPartitions, deleted::DeletedFolders, repairs::Repairs};
 use crate::{
-    Lease,
+    Lease, TopicConfig,
     firing::fire_loop::FireHandle,
     held::{accept::PendingSize, key_index::KeyIndex},
     message_ids::MessageIdIndex,

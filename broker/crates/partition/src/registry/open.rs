@@ -6,7 +6,6 @@ use common::units::{LeaderEpoch, Offset, PartitionKey};
 use metadata::Topic;
 use replication::lacking_ids::Lack;
 use scheduler::{StoreOptions, TimerStore};
-use settings::TopicConfig;
 use storage::log::{Log, LogOptions, NeededRecords, Role, SegmentsLeft, segments_left};
 use tracing::{error, info, warn};
 
@@ -15,6 +14,7 @@ use super::{
     open_failed::OpenFailed,
 };
 use crate::{
+    TopicConfig,
     dedup::DedupState,
     held::{HeldRecords, RecoveryError},
     message_ids,

@@ -17,7 +17,6 @@ use std::{
 use common::units::{Offset, PartitionKey};
 use parking_lot::{Mutex, MutexGuard};
 use scheduler::{StoreError, StoreOptions, TimerStore};
-use settings::TopicConfig;
 use storage::{kv::KvError, log::RetentionRules};
 use thiserror::Error;
 use tokio_util::sync::CancellationToken;
@@ -25,7 +24,7 @@ use tracing::{error, info, warn};
 
 use super::upkeep::until;
 use crate::{
-    Registry, Replica, Slot,
+    Registry, Replica, Slot, TopicConfig,
     held::{self, HeldState, key_index::PartitionKeys},
     message_ids,
 };

@@ -17,13 +17,13 @@ use common::{
 };
 use metadata::{Image, Topic};
 use replication::repair;
-use settings::{Config, TopicConfig};
+use settings::Config;
 use tracing::{info, warn};
 
 use super::{
     Registry, Slot, missing_folder::MissingFolder, open::Missing, open_failed::OpenFailed,
 };
-use crate::held::HeldRecords;
+use crate::{TopicConfig, held::HeldRecords};
 
 /// The number of partitions that are opened at the same time. With twice as many, two thousand partitions open a fifth sooner, but a megabyte more
 /// of memory pages stays in use when their topic is gone.

@@ -4,18 +4,16 @@
 //! must not believe that another value works.
 
 mod keys;
-mod resolve;
 
 use std::collections::BTreeMap;
 
-use common::record_defaults::{self, DELAY_SETTING, KEY_SETTING};
-pub use resolve::TopicConfig;
+use common::record_defaults::{self, DELAY_SETTING, KEY_SETTING, RecordDefaults};
 
 use self::keys::{Fallback, Key, Support, TOPIC_KEYS};
 use crate::{Config, ConfigEntry, Kind, Synonym, earlier_value, find_key, source, throttles};
 
 /// The setting that lets headers act.
-const SCHEDULE_ENABLE: &str = "chronos.schedule.enable";
+pub const SCHEDULE_ENABLE: &str = "chronos.schedule.enable";
 /// The setting that limits the deliveries of held records.
 pub const MAX_DELIVERIES: &str = "chronos.schedule.max.deliveries.per.second";
 /// The setting that keeps a schedule in one partition.
@@ -65,14 +63,30 @@ pub fn validate_changed(
     Ok(())
 }
 
+/// Returns whether a setting of a topic is `true`.
+pub fn is_true(name: &str, own: &BTreeMap<String, String>, broker: &Config) -> bool {
+    value(name, own, broker).trim().eq_ignore_ascii_case("true")
+}
+
+/// Returns the defaults that a topic has for its records.
+pub fn record_defaults(own: &BTreeMap<String, String>, broker: &Config) -> RecordDefaults {
+    RecordDefaults {
+        delay_ms: value(DELAY_SETTING, own, broker)
+            .trim()
+            .parse()
+            .unwrap_or(0),
+        key_is_schedule_key: is_true(KEY_SETTING, own, broker),
+    }
+}
+
 /// Fails if the defaults for records could not act.
 fn validate_record_defaults(own: &BTreeMap<String, String>, broker: &Config) -> Result<(), String> {
-    let config = TopicConfig::resolve(own, broker);
-    let delay_ms = config.record_defaults.delay_ms;
+    let defaults = record_defaults(own, broker);
+    let delay_ms = defaults.delay_ms;
     record_defaults::check_delay(delay_ms, broker.schedule_max_delay_ms).map_err(|why| {
         format!("Invalid value {delay_ms} for configuration {DELAY_SETTING}: {why}")
     })?;
-    if config.record_defaults.is_set() && !config.schedule_enable {
+    if defaults.is_set() && !is_true(SCHEDULE_ENABLE, own, broker) {
         return Err(format!(
             "{DELAY_SETTING} and {KEY_SETTING} need {SCHEDULE_ENABLE}=true; remove them, or set that"
         ));
@@ -156,7 +170,7 @@ pub fn table() -> impl Iterator<Item = TableRow> {
 }
 
 /// Returns the value in force of a setting; an empty text if no setting has this name.
-fn value(name: &str, own: &BTreeMap<String, String>, broker: &Config) -> String {
+pub fn value(name: &str, own: &BTreeMap<String, String>, broker: &Config) -> String {
     let default = || find(name).map_or_else(String::new, |key| key.default_of(broker));
     own.get(name).map_or_else(default, |value| {
         earlier_value(name, value).unwrap_or(value).to_owned()
@@ -225,8 +239,6 @@ impl Key {
 
 #[cfg(test)]
 mod tests {
-    use storage::log::FlushPolicy;
-
     use super::*;
 
     fn broker(set: &[&str]) -> Config {
@@ -246,15 +258,9 @@ mod tests {
 
     #[test]
     fn a_topics_own_value_wins_over_the_brokers() {
-        let broker = broker(&["message.max.bytes=5000", "flush.policy=os"]);
-        let own = BTreeMap::from([
-            ("max.message.bytes".to_owned(), "77".to_owned()),
-            ("chronos.schedule.enable".to_owned(), "false".to_owned()),
-        ]);
-        let config = TopicConfig::resolve(&own, &broker);
-        assert_eq!(config.max_message_bytes, 77);
-        assert!(!config.schedule_enable);
-        assert_eq!(config.log_config().flush_policy, FlushPolicy::Os);
+        let broker = broker(&["message.max.bytes=5000"]);
+        let own = BTreeMap::from([("max.message.bytes".to_owned(), "77".to_owned())]);
+        assert_eq!(value("max.message.bytes", &own, &broker), "77");
         let described = describe(&own, &broker);
         let entry = described
             .iter()
@@ -271,99 +277,6 @@ mod tests {
                 ("max.message.bytes", 1),
                 ("message.max.bytes", 4),
                 ("message.max.bytes", 5)
-            ]
-        );
-    }
-
-    #[test]
-    fn a_segment_closes_in_time_to_be_compacted() {
-        let resolved = |own: &[(&str, &str)]| {
-            let own = own.iter().map(|(k, v)| ((*k).to_owned(), (*v).to_owned()));
-            TopicConfig::resolve(&own.collect(), &broker(&[]))
-                .log_config()
-                .segment_ms
-        };
-        let (compact, lag) = (
-            ("cleanup.policy", "compact,delete"),
-            ("max.compaction.lag.ms", "3000"),
-        );
-        assert_eq!(resolved(&[compact, lag]), 3_000);
-        assert_eq!(resolved(&[compact, lag, ("segment.ms", "2000")]), 2_000);
-        assert_eq!(resolved(&[lag]), 604_800_000);
-    }
-
-    #[test]
-    fn each_setting_of_the_broker_that_changes_while_it_runs_reaches_its_topics() {
-        let compacted: &[&str] = &["log.cleanup.policy=compact"];
-        // A new value, and what lets the setting act.
-        let rows: [(&str, &str, &[&str]); 27] = [
-            ("compression.gzip.level", "5", &["compression.type=gzip"]),
-            ("compression.lz4.level", "5", &["compression.type=lz4"]),
-            ("compression.type", "zstd", &[]),
-            ("compression.zstd.level", "5", &["compression.type=zstd"]),
-            ("flush.interval.ms", "5", &["flush.policy=interval"]),
-            ("flush.policy", "os", &[]),
-            ("log.cleaner.dedupe.buffer.size", "5000000", compacted),
-            ("log.cleaner.delete.retention.ms", "5", compacted),
-            ("log.cleaner.max.compaction.lag.ms", "5", compacted),
-            ("log.cleaner.min.cleanable.ratio", "0.3", compacted),
-            ("log.cleaner.min.compaction.lag.ms", "5", compacted),
-            ("log.cleanup.policy", "compact", &[]),
-            ("log.flush.interval.messages", "5", &[]),
-            ("log.flush.interval.ms", "5", &["flush.policy=os"]),
-            ("log.index.interval.bytes", "5", &[]),
-            ("log.message.timestamp.after.max.ms", "5", &[]),
-            ("log.message.timestamp.before.max.ms", "5", &[]),
-            ("log.message.timestamp.type", "LogAppendTime", &[]),
-            ("log.retention.bytes", "5", &[]),
-            ("log.retention.ms", "5", &[]),
-            ("log.roll.ms", "5", &[]),
-            ("log.segment.bytes", "5000000", &[]),
-            ("log.segment.delete.delay.ms", "5", &[]),
-            ("message.max.bytes", "5", &[]),
-            ("min.insync.replicas", "2", &[]),
-            ("producer.id.expiration.ms", "5", &[]),
-            ("schedule.deliveries.paused", "true", &[]),
-        ];
-        let none = BTreeMap::new();
-        for (key, value, beside) in rows {
-            let start = broker(beside);
-            let all = BTreeMap::from([(key.to_owned(), value.to_owned())]);
-            let changed = start.with_dynamic(&all, &none).unwrap();
-            let resolved = |broker: &Config| TopicConfig::resolve(&none, broker);
-            assert_ne!(resolved(&start), resolved(&changed), "{key}");
-        }
-        let reaches = |name: &str| rows.iter().any(|(key, ..)| *key == name);
-        let dynamic = crate::keys().filter(|key| key.dynamic);
-        let others = dynamic.map(|key| key.name).filter(|name| !reaches(name));
-        assert_eq!(
-            others.collect::<Vec<_>>(),
-            [
-                "unclean.leader.election.enable",
-                "cluster.copy.max.bytes.per.second",
-                "leader.replication.throttled.rate",
-                "follower.replication.throttled.rate",
-                "max.connections",
-                "max.connections.per.ip",
-                "max.connections.per.ip.overrides",
-                "log.cleaner.backoff.ms",
-                "log.cleaner.io.max.bytes.per.second",
-                "group.consumer.assignment.interval.ms",
-                "share.retention.ms",
-                "share.retention.bytes",
-                "errors.deadletterqueue.topic.name.prefix",
-                "transaction.partition.verification.enable",
-                "forward.bootstrap.servers",
-                "forward.topics",
-                "forward.client",
-                "forward.topic.prefix",
-                "forward.all.records",
-                "forward.dead.letter.topic",
-                "forward.at.least.once",
-                "forward.job",
-                "forward.retention.ms",
-                "forward.retention.bytes",
-                "restore.pending",
             ]
         );
     }
@@ -438,8 +351,5 @@ mod tests {
             let refused = validate_changed(&own, |changed| changed == name, &broker);
             assert_eq!(refused.is_err(), is_refused, "{name}");
         }
-        let none = BTreeMap::new();
-        let codec = |own| TopicConfig::resolve(own, &broker).codec;
-        assert_eq!(codec(&own), codec(&none), "0 is read as the default");
     }
 }

@@ -19,9 +19,8 @@ use kafka_compat::{
     },
 };
 use metadata::{PartitionState, Topic};
-use partition::{AppendedBatch, Partition, ProduceError, ProducedBatch, Slot};
+use partition::{AppendedBatch, Partition, ProduceError, ProducedBatch, Slot, TopicConfig};
 use scheduler::{Agreement, TimeBounds};
-use settings::TopicConfig;
 use storage::{
     batch::BatchHeader,
     log::{AppendError, Guard},

@@ -2,15 +2,14 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use common::record_defaults::{DELAY_SETTING, KEY_SETTING, RecordDefaults};
+use common::record_defaults::RecordDefaults;
 use kafka_compat::{
     compress::Codec,
     record_headers::{Arrival, HeaderRules},
     records::{HeldOverdue, RecordRules},
 };
-use storage::log::{CompactionRules, FlushPolicy, LogConfig, RetentionRules};
-
-use crate::Config;
+use settings::{Config, topic_config};
+use storage::log::{BYTES_PER_KEY, CompactionRules, FlushPolicy, LogConfig, RetentionRules};
 
 /// The settings of a topic, parsed. The comment of each field names the setting.
 #[derive(Clone, Debug, PartialEq)]
@@ -60,7 +59,7 @@ pub struct TopicConfig {
 impl TopicConfig {
     /// Parses the settings of a topic. Its `own` settings were checked when a client set them.
     pub fn resolve(own: &BTreeMap<String, String>, broker: &Config) -> Self {
-        let text = |key: &str| super::value(key, own, broker).trim().to_owned();
+        let text = |key: &str| topic_config::value(key, own, broker).trim().to_owned();
         let number = |key: &str| text(key).parse::<i64>().unwrap_or(0);
         let narrow = |key: &str| u32::try_from(number(key)).unwrap_or(u32::MAX);
         let at_least_0 = |key: &str| u64::try_from(number(key)).ok();
@@ -75,30 +74,27 @@ impl TopicConfig {
             segment_bytes: narrow("segment.bytes"),
             index_interval_bytes: narrow("index.interval.bytes"),
             file_delete_delay_ms: number("file.delete.delay.ms"),
-            keys_max: broker.cleaner.keys_max(),
+            keys_max: (broker.cleaner.dedupe_buffer_bytes / BYTES_PER_KEY).max(1),
         };
-        let schedule_enable = is_true(&text(super::SCHEDULE_ENABLE));
+        let schedule_enable = topic_config::is_true(topic_config::SCHEDULE_ENABLE, own, broker);
         Self {
             schedule_enable,
-            record_defaults: RecordDefaults {
-                delay_ms: number(DELAY_SETTING),
-                key_is_schedule_key: is_true(&text(KEY_SETTING)),
-            },
+            record_defaults: topic_config::record_defaults(own, broker),
             dedup_window_ms: if schedule_enable {
                 number("chronos.dedup.window.ms")
             } else {
                 0
             },
-            frees_lost_ids: text(super::LOST_IDS) == "free",
+            frees_lost_ids: text(topic_config::LOST_IDS) == "free",
             max_pending_records: at_least_0("chronos.schedule.max.pending.records"),
             max_pending_bytes: at_least_0("chronos.schedule.max.pending.bytes"),
             max_deliveries: if broker.deliveries_paused {
                 Some(0)
             } else {
-                u32::try_from(number(super::MAX_DELIVERIES)).ok()
+                u32::try_from(number(topic_config::MAX_DELIVERIES)).ok()
             },
-            checks_partition: is_true(&text(super::PARTITION_CHECK)),
-            remembers_ended: text(super::ENDED_SCHEDULES) == "remember",
+            checks_partition: topic_config::is_true(topic_config::PARTITION_CHECK, own, broker),
+            remembers_ended: text(topic_config::ENDED_SCHEDULES) == "remember",
             zones: broker.zones.clone(),
             max_message_bytes: usize::try_from(number("max.message.bytes")).unwrap_or(0),
             log_append_time: text("message.timestamp.type") == "LogAppendTime",
@@ -169,10 +165,6 @@ impl TopicConfig {
     }
 }
 
-fn is_true(text: &str) -> bool {
-    text.eq_ignore_ascii_case("true")
-}
-
 /// Returns when the log is synced. `flush.ms` limits the time between syncs with each policy except `ack`.
 fn flush_policy(policy: &str, flush_ms: i64, broker: &Config) -> FlushPolicy {
     let flush_ms = u64::try_from(flush_ms).unwrap_or(0);
@@ -196,4 +188,129 @@ fn codec(name: &str, level: impl Fn(&str) -> i32) -> Option<Codec> {
         "zstd" => Codec::Zstd(level("compression.zstd.level")),
         _ => return None,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn broker(set: &[&str]) -> Config {
+        let set: Vec<String> = set.iter().map(|s| (*s).to_owned()).collect();
+        Config::new(settings::load(None, &[], &set).unwrap()).unwrap()
+    }
+
+    #[test]
+    fn a_topics_own_value_wins_over_the_brokers() {
+        let broker = broker(&["message.max.bytes=5000", "flush.policy=os"]);
+        let own = BTreeMap::from([
+            ("max.message.bytes".to_owned(), "77".to_owned()),
+            ("chronos.schedule.enable".to_owned(), "false".to_owned()),
+        ]);
+        let config = TopicConfig::resolve(&own, &broker);
+        assert_eq!(config.max_message_bytes, 77);
+        assert!(!config.schedule_enable);
+        assert_eq!(config.log_config().flush_policy, FlushPolicy::Os);
+    }
+
+    /// An earlier release took this level.
+    #[test]
+    fn gzip_level_0_is_read_as_the_default() {
+        let broker = broker(&["compression.type=gzip"]);
+        let own = BTreeMap::from([("compression.gzip.level".to_owned(), "0".to_owned())]);
+        let codec = |own: &BTreeMap<_, _>| TopicConfig::resolve(own, &broker).codec;
+        assert_eq!(codec(&own), codec(&BTreeMap::new()));
+    }
+
+    #[test]
+    fn a_segment_closes_in_time_to_be_compacted() {
+        let resolved = |own: &[(&str, &str)]| {
+            let own = own.iter().map(|(k, v)| ((*k).to_owned(), (*v).to_owned()));
+            TopicConfig::resolve(&own.collect(), &broker(&[]))
+                .log_config()
+                .segment_ms
+        };
+        let (compact, lag) = (
+            ("cleanup.policy", "compact,delete"),
+            ("max.compaction.lag.ms", "3000"),
+        );
+        assert_eq!(resolved(&[compact, lag]), 3_000);
+        assert_eq!(resolved(&[compact, lag, ("segment.ms", "2000")]), 2_000);
+        assert_eq!(resolved(&[lag]), 604_800_000);
+    }
+
+    #[test]
+    fn each_setting_of_the_broker_that_changes_while_it_runs_reaches_its_topics() {
+        let compacted: &[&str] = &["log.cleanup.policy=compact"];
+        // A new value, and what lets the setting act.
+        let rows: [(&str, &str, &[&str]); 27] = [
+            ("compression.gzip.level", "5", &["compression.type=gzip"]),
+            ("compression.lz4.level", "5", &["compression.type=lz4"]),
+            ("compression.type", "zstd", &[]),
+            ("compression.zstd.level", "5", &["compression.type=zstd"]),
+            ("flush.interval.ms", "5", &["flush.policy=interval"]),
+            ("flush.policy", "os", &[]),
+            ("log.cleaner.dedupe.buffer.size", "5000000", compacted),
+            ("log.cleaner.delete.retention.ms", "5", compacted),
+            ("log.cleaner.max.compaction.lag.ms", "5", compacted),
+            ("log.cleaner.min.cleanable.ratio", "0.3", compacted),
+            ("log.cleaner.min.compaction.lag.ms", "5", compacted),
+            ("log.cleanup.policy", "compact", &[]),
+            ("log.flush.interval.messages", "5", &[]),
+            ("log.flush.interval.ms", "5", &["flush.policy=os"]),
+            ("log.index.interval.bytes", "5", &[]),
+            ("log.message.timestamp.after.max.ms", "5", &[]),
+            ("log.message.timestamp.before.max.ms", "5", &[]),
+            ("log.message.timestamp.type", "LogAppendTime", &[]),
+            ("log.retention.bytes", "5", &[]),
+            ("log.retention.ms", "5", &[]),
+            ("log.roll.ms", "5", &[]),
+            ("log.segment.bytes", "5000000", &[]),
+            ("log.segment.delete.delay.ms", "5", &[]),
+            ("message.max.bytes", "5", &[]),
+            ("min.insync.replicas", "2", &[]),
+            ("producer.id.expiration.ms", "5", &[]),
+            ("schedule.deliveries.paused", "true", &[]),
+        ];
+        let none = BTreeMap::new();
+        for (key, value, beside) in rows {
+            let start = broker(beside);
+            let all = BTreeMap::from([(key.to_owned(), value.to_owned())]);
+            let changed = start.with_dynamic(&all, &none).unwrap();
+            let resolved = |broker: &Config| TopicConfig::resolve(&none, broker);
+            assert_ne!(resolved(&start), resolved(&changed), "{key}");
+        }
+        let reaches = |name: &str| rows.iter().any(|(key, ..)| *key == name);
+        let dynamic = settings::keys().filter(|key| key.dynamic);
+        let others = dynamic.map(|key| key.name).filter(|name| !reaches(name));
+        assert_eq!(
+            others.collect::<Vec<_>>(),
+            [
+                "unclean.leader.election.enable",
+                "cluster.copy.max.bytes.per.second",
+                "leader.replication.throttled.rate",
+                "follower.replication.throttled.rate",
+                "max.connections",
+                "max.connections.per.ip",
+                "max.connections.per.ip.overrides",
+                "log.cleaner.backoff.ms",
+                "log.cleaner.io.max.bytes.per.second",
+                "group.consumer.assignment.interval.ms",
+                "share.retention.ms",
+                "share.retention.bytes",
+                "errors.deadletterqueue.topic.name.prefix",
+                "transaction.partition.verification.enable",
+                "forward.bootstrap.servers",
+                "forward.topics",
+                "forward.client",
+                "forward.topic.prefix",
+                "forward.all.records",
+                "forward.dead.letter.topic",
+                "forward.at.least.once",
+                "forward.job",
+                "forward.retention.ms",
+                "forward.retention.bytes",
+                "restore.pending",
+            ]
+        );
+    }
 }

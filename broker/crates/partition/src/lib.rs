@@ -14,8 +14,8 @@
 //! | [`produce`] | appends the batch of a producer |
 //! | [`held`], [`firing`] | know the held records of a partition; deliver them |
 //! | [`history`] | reads what has happened to the records of a schedule key |
-//! | [`copies`] | holds cancelled records again, and those of another topic |
-//! | [`message_ids`], [`dedup`] | the index of message ids; their use by a partition |
+//! | [`undo`] | holds cancelled records again, and those of another topic |
+//! | [`message_ids`] | finds duplicates, and keeps the index of message ids |
 //! | [`background`] | compaction, the search for damage, changes of time zones, and the writes to that index |
 
 pub mod background;
@@ -24,9 +24,7 @@ mod by_time;
 mod change;
 mod change_by_key;
 mod confirmations;
-pub mod copies;
 mod copy_forward;
-mod dedup;
 mod earlier_keys;
 pub mod firing;
 mod header_faults;
@@ -51,17 +49,18 @@ pub mod testing;
 #[cfg(test)]
 mod tests;
 mod topic_config;
+pub mod undo;
 mod workers;
 
 pub use self::by_time::{SearchError, TimedOffset};
 pub use change_by_key::KeyChange;
 pub use confirmations::Confirmation;
-pub use dedup::flush::Flushed;
-pub use dedup::{DedupState, NotAppended, Once};
 pub use huge_pages::disable_huge_pages;
 pub use inbox_wait::InboxWait;
 pub use leadership::AppendedUnit;
 pub use lease::Lease;
+pub use message_ids::dedup::{DedupState, NotAppended, Once};
+pub use message_ids::flush::Flushed;
 pub use offset_and_epoch::OffsetAndEpoch;
 pub use partition::{Ended, Partition};
 pub use produce::{AppendedBatch, ProduceError, ProducedBatch};

@@ -19,12 +19,15 @@ use telemetry::TopicMetrics;
 use crate::{
     OffsetAndEpoch, TopicConfig,
     confirmations::{Confirmation, Confirmations},
-    dedup::{Dedup, DedupState, flush::Flushed},
     earlier_keys::EarlierKeys,
     header_faults::HeaderFaults,
     held::{HeldError, HeldRecords},
     inbox_wait::InboxWait,
     leadership::{AppendedUnit, Leadership},
+    message_ids::{
+        dedup::{Dedup, DedupState},
+        flush::Flushed,
+    },
     offset_and_epoch::{has_replicas, reached, replicas_lag},
 };
 

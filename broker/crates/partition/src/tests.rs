@@ -14,13 +14,15 @@ use telemetry::Metrics;
 
 use crate::{
     DedupState, Partition,
-    dedup::flush::{Flushed, flush},
     held::{
         self, HeldError, HeldRecords,
         change_request::{Change, ChangeRequest, PreparedChange},
         key_index::PartitionKeys,
     },
-    message_ids::{self, MessageIdIndex, Seen},
+    message_ids::{
+        self, MessageIdIndex, Seen,
+        flush::{Flushed, flush},
+    },
     testing::{HOUR, SMALL_SEGMENTS, T0, World, log_options, new_disk, small_timers},
 };
 

@@ -1,4 +1,4 @@
-//! Responds to `CopyScheduledMessages`. [`partition::copies`] does the work.
+//! Responds to `CopyScheduledMessages`. [`partition::undo`] does the work.
 
 use std::{collections::HashSet, sync::Arc, time::Duration};
 
@@ -10,8 +10,8 @@ use metadata::Image;
 use parking_lot::Mutex;
 use partition::{
     Partition,
-    copies::{CancelScan, Cancels, CopyTarget, ImportRules, Imported, Originals, Overdue, Undo},
     held::read::HeldRecord,
+    undo::{CancelScan, Cancels, CopyTarget, ImportRules, Imported, Originals, Overdue, Undo},
 };
 use peers::level::Level;
 use proto::admin::v1::{self as pb, copy_scheduled_messages_request::Source};

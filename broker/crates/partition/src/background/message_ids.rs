@@ -6,7 +6,10 @@ use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 use tracing::{error, warn};
 
-use crate::{Registry, dedup::flush::flush_all, message_ids::MessageIdIndex};
+use crate::{
+    Registry,
+    message_ids::{MessageIdIndex, flush::flush_all},
+};
 
 /// How often the task checks whether there is something to do, and how long it waits after a failure.
 const LOOK_EVERY: Duration = Duration::from_secs(1);

@@ -11,7 +11,9 @@
 //! ```
 //! Only the index has the ids of removed records, so a replica that has missed those copies it from its leader. An id is written to the index only after its record is synced in the log.
 
+pub(crate) mod dedup;
 mod filter;
+pub(crate) mod flush;
 mod index;
 mod recovery;
 mod saved_filter;

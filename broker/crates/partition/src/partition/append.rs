@@ -8,10 +8,10 @@ use storage::log::{AppendError, Frame, Noted, Origin, Unit};
 
 use super::Partition;
 use crate::{
-    dedup::{NotAppended, Once},
     held::{HeldState, accept::Accepted, change_request::Change, own_unit::OwnUnit},
     held_log,
     leadership::AppendedUnit,
+    message_ids::dedup::{NotAppended, Once},
 };
 
 impl Partition {

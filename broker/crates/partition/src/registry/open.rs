@@ -15,9 +15,8 @@ use super::{
 };
 use crate::{
     TopicConfig,
-    dedup::DedupState,
     held::{HeldRecords, RecoveryError},
-    message_ids,
+    message_ids::{self, dedup::DedupState},
     offset_and_epoch::has_replicas,
     partition::Partition,
     replica::Replica,

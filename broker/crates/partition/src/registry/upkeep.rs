@@ -12,7 +12,7 @@ use tracing::debug;
 use tracing::{error, info, warn};
 
 use super::Registry;
-use crate::{dedup::flush::flush_all, partition::Partition};
+use crate::{message_ids::flush::flush_all, partition::Partition};
 
 /// Logs free their preallocated blocks when the disk has less than this many times the reserve left.
 const RESERVES_LOW: u64 = 2;

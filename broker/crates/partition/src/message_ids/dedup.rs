@@ -1,6 +1,5 @@
 //! The message ids of a partition. Duplicates are detected under the lock that orders its appends.
 
-pub(crate) mod flush;
 mod replicas;
 
 use std::{
@@ -25,7 +24,7 @@ use storage::{
 use thiserror::Error;
 use tokio::sync::{Notify, futures::Notified};
 
-use self::flush::{Flushed, flush};
+use super::flush::{Flushed, flush};
 use crate::{
     OffsetAndEpoch, Partition,
     held::{HeldError, batch_changes::COMMANDS_MAX},
@@ -46,9 +45,9 @@ pub struct DedupState {
 
 /// The message ids of a partition.
 #[derive(Debug)]
-pub(super) struct Dedup {
+pub(crate) struct Dedup {
     recent: Mutex<RecentIds>,
-    pub(super) index: Arc<MessageIdIndex>,
+    pub index: Arc<MessageIdIndex>,
     hash: MessageIdHash,
     /// Why this replica cannot recognize all duplicates.
     lack: Mutex<Option<Lack>>,
@@ -119,7 +118,7 @@ pub enum NotAppended {
 }
 
 impl Dedup {
-    pub(super) fn new(state: DedupState, partition: PartitionKey) -> Self {
+    pub(crate) fn new(state: DedupState, partition: PartitionKey) -> Self {
         Self {
             recent: Mutex::new(state.recent),
             hash: state.index.hash(partition),
@@ -218,7 +217,7 @@ impl Partition {
 
     /// Appends a batch if its message ids are still as the lookup found them, and takes the ids. `append` is called while the ids are
     /// locked.
-    pub(super) fn once(
+    pub fn once(
         &self,
         once: &Once<'_>,
         now: TimestampMs,
@@ -269,7 +268,7 @@ impl Partition {
     }
 
     /// Keeps or frees the message ids of a transaction that ended. The caller must hold the lock under which the marker was appended.
-    pub(super) fn end_ids(&self, producer_id: i64, kind: MarkerKind) {
+    pub fn end_ids(&self, producer_id: i64, kind: MarkerKind) {
         let mut recent = blocking::lock_in_place(&self.dedup.recent);
         self.dedup.change(&mut recent, |recent| {
             recent.end_transaction(producer_id, kind);
@@ -419,7 +418,7 @@ impl Partition {
     }
 
     /// Returns the first offset of a record with a message id in an open transaction.
-    pub(super) fn first_open_id(&self) -> Option<Offset> {
+    pub fn first_open_id(&self) -> Option<Offset> {
         blocking::lock_in_place(&self.dedup.recent).first_open()
     }
 
@@ -441,7 +440,7 @@ impl Partition {
     }
 
     /// Changes how long message ids are kept.
-    pub(super) fn keep_ids_for(&self, window_ms: i64) {
+    pub fn keep_ids_for(&self, window_ms: i64) {
         if window_ms == 0 {
             // New records are not searched for message ids, so checkpoints must say that the log may have some.
             self.log().has_message_ids();
@@ -455,7 +454,7 @@ impl Partition {
     }
 
     /// Drops the ids in memory.
-    pub(super) fn drop_ids(&self) {
+    pub fn drop_ids(&self) {
         let mut recent = blocking::lock_in_place(&self.dedup.recent);
         self.dedup
             .change(&mut recent, |recent| *recent = RecentIds::default());
@@ -464,7 +463,7 @@ impl Partition {
     }
 
     /// Waits until no ids are written to the index.
-    pub(super) fn wait_for_flush(&self) {
+    pub fn wait_for_flush(&self) {
         drop(self.dedup.index.running.lock());
     }
 

@@ -4,7 +4,7 @@ use anyhow::ensure;
 use replication::lacking_ids::Lack;
 use tracing::{info, warn};
 
-use super::flush::{Flushed, flush};
+use super::{Flushed, flush};
 use crate::{
     Partition,
     message_ids::{IdPage, PageRequest},

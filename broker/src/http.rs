@@ -26,7 +26,7 @@ use data_plane::{
 };
 use hyper::{body::Incoming, server::conn::http1, service::service_fn};
 use hyper_util::rt::TokioIo;
-use jobs::forward::JobStatus;
+use jobs::bridge::JobStatus;
 use partition::Partition;
 use security::acl::{Operation, Resource};
 use serde_json::json;
@@ -195,7 +195,7 @@ pub fn scrape(broker: &Broker, groups: &Census) -> Result<Vec<u8>, prometheus::E
         jobs: &broker.replay_jobs.list(),
     };
     let forward = ForwardFacts {
-        jobs: broker.forward_jobs.list().iter().map(job_facts).collect(),
+        jobs: broker.bridge_jobs.list().iter().map(job_facts).collect(),
         retention_ms: broker.config.get().forward.retention_ms,
     };
     for certificate in health::Certificate::all(broker) {

@@ -31,8 +31,8 @@
 //! | `schedule_calls::share_limits` (in `data-plane`) | 1 in a cluster | this node's shares of the topics' limits of deliveries | a timer, metadata images | shutdown |
 //! | `key_placements::missed_cancels` (in `data-plane`) | 1 | looking for the keys of cancels in other partitions | a timer | shutdown |
 //! | `replay::job` | 1, and 1 for each running job | the progress of a job | metadata images | shutdown |
-//! | `forward::supervisor` | 1, and 1 for each running job | worker processes, the progress of jobs | metadata images, reports | shutdown |
-//! | `forward::in_settings` | 1 | the job that the settings define | a timer, reloads | shutdown |
+//! | `bridge::supervisor` | 1, and 1 for each running job | worker processes, the progress of jobs | metadata images, reports | shutdown |
+//! | `bridge::in_settings` | 1 | the job that the settings define | a timer, reloads | shutdown |
 //! | `background::message_ids` | 1 | writing message ids to their index | number of ids in memory, a timer | shutdown |
 //! | `auth::listeners` (in `data-plane`) | 1 | reading certificates and token keys again | a timer, reloads | shutdown |
 //! | `backup` thread | 1 with `backup.url` | uploads; on the controller, the rounds | a timer, calls | shutdown |

@@ -45,7 +45,7 @@ pub(crate) async fn apply(broker: &Arc<Broker>) {
         return;
     };
     let retain = move |broker: &Broker| {
-        let by_jobs = broker.forward_jobs.needed();
+        let by_jobs = broker.bridge_jobs.needed();
         let image = broker.metadata.image();
         let now = broker.now();
         let paused_ms = |ms| image.backup.paused_ms(ms, now.0);

@@ -3,6 +3,7 @@
 mod acl;
 mod backup;
 mod bench;
+mod bridge;
 mod clock;
 mod cluster;
 mod config;
@@ -20,6 +21,7 @@ mod kubernetes;
 mod list_file;
 mod outcome;
 mod produce;
+mod pull;
 mod quota;
 mod record_content;
 mod replay;
@@ -40,14 +42,12 @@ mod work;
 use std::process::ExitCode;
 
 pub use acl::{AclArgs, AclCommand, Selection as AclSelection};
+pub use backup::BackupCommand;
 pub use bench::{
     BenchCommand, BenchCommitArgs, Common as BenchCommon, ConsumeArgs as BenchConsumeArgs, E2eArgs,
     GroupsCommand, GroupsSubject, HeldArgs, JoinArgs, JoinProtocol, Payload,
     ProduceArgs as BenchProduceArgs, ReadyArgs, ReplayArgs as BenchReplayArgs, TxnArgs,
 };
-use output::confirm;
-
-pub use backup::BackupCommand;
 pub use clock::ClockCommand;
 pub use cluster::ClusterCommand;
 pub use config::ConfigCommand;
@@ -56,13 +56,12 @@ pub use context::ContextCommand;
 pub use debug::DebugCommand;
 pub use dedup::DedupCommand;
 pub use dlq::{DlqCommand, Position as DlqPosition, RedriveArgs};
-pub use forward::{
-    ForwardCommand, RunArgs as ForwardRunArgs, StartArgs as ForwardStartArgs,
-    pull::{PullCommand, StartArgs as PullStartArgs},
-};
+pub use forward::{ForwardCommand, RunArgs as ForwardRunArgs, StartArgs as ForwardStartArgs};
 pub use group::{GroupCommand, RecordsArgs, SeekArgs, SetupArgs, Target as SeekTarget};
 pub use kubernetes::KubernetesCommand;
+use output::confirm;
 pub use produce::ProduceArgs;
+pub use pull::{PullCommand, StartArgs as PullStartArgs};
 pub use quota::{QuotaClients, QuotaCommand};
 pub use record_content::ContentFilter;
 pub use replay::{
@@ -146,7 +145,7 @@ pub async fn run(cli: Cli) -> anyhow::Result<ExitCode> {
         Command::Replay(command) => replay::run(&target.admin().await?, format, command).await,
         Command::Schedule(command) => schedule::run(target, format, command).await,
         Command::Forward(command) => forward::run(target, format, command).await,
-        Command::Pull(command) => forward::pull::run(target, format, command).await,
+        Command::Pull(command) => pull::run(target, format, command).await,
         Command::Kubernetes(command) => kubernetes::run(target, command).await,
         Command::Work(args) => work::run(target, args).await,
         Command::Wal { args } => wal::run(format, &args),

@@ -169,7 +169,7 @@ pub fn problems(broker: &Broker) -> Vec<Problem> {
             found.push(problem(Reason::ReplayJobFailed, job.id.as_str(), why));
         }
     }
-    for status in broker.forward_jobs.list() {
+    for status in broker.bridge_jobs.list() {
         let waits = status.problems();
         let id = status.job.id.as_str();
         let reason = if status.job.options.pull.is_some() {

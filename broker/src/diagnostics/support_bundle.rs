@@ -110,7 +110,7 @@ fn settings(broker: &Broker) -> Value {
 /// Returns the metadata without the credentials of users, and without the filters and headers of replay jobs, because these are keys and headers of records.
 fn metadata(image: &Image) -> serde_json::Result<Value> {
     let mut image = image.clone();
-    for job in image.forward_jobs.values_mut().map(Arc::make_mut) {
+    for job in image.bridge_jobs.values_mut().map(Arc::make_mut) {
         job.options = job.options.without_secrets();
     }
     for settings in image.broker_configs.values_mut() {

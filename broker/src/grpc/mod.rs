@@ -11,7 +11,7 @@
 //! | [`self::delivery`], [`delivery_token`], [`share_group`] | work queues |
 //! | [`schedule`] | held records |
 //! | [`replay`] | replay and replay jobs |
-//! | [`forward`] | forward jobs, pull jobs, and the reports of their workers |
+//! | [`bridge`] | forward jobs, pull jobs, and the reports of their workers |
 //! | [`dedup`], [`cluster`], [`maintenance`], [`settings`] | message ids; the cluster; settings, log levels, the support bundle |
 //! | [`routing`] | in a cluster: calls about partitions that other nodes lead |
 //! | [`errors`], [`names`], [`lookup`], [`conversions`], [`blocking_pool`] | shared: errors, resource names, partitions, times, tasks that block |
@@ -19,6 +19,7 @@
 
 mod access;
 mod blocking_pool;
+mod bridge;
 mod call_memory;
 mod cluster;
 mod conversions;
@@ -30,7 +31,6 @@ mod delivery_token;
 mod encoded;
 mod errors;
 mod field_limits;
-mod forward;
 mod group;
 mod group_lags;
 mod idempotency;
@@ -170,10 +170,10 @@ pub async fn serve(
         .add(limited!(DedupServiceServer(dedup::Service::new(b()))))
         .await;
     services
-        .add(limited!(ForwardServiceServer(forward::Service::new(b()))))
+        .add(limited!(ForwardServiceServer(bridge::Service::new(b()))))
         .await;
     services
-        .add(limited!(PullServiceServer(forward::Service::new(b()))))
+        .add(limited!(PullServiceServer(bridge::Service::new(b()))))
         .await;
     services
         .add(limited!(GroupServiceServer(group::Service::new(

@@ -33,7 +33,7 @@ use data_plane::{
 };
 use delivery::Sessions;
 use jobs::{
-    forward::{ForwardJobs, NodeAddresses},
+    bridge::{BridgeJobs, NodeAddresses},
     replay::job::{self, ReplayJobs},
 };
 use metadata::{CONSUMER_OFFSETS, Metadata, TRANSACTION_STATE};
@@ -128,8 +128,8 @@ impl Node {
             replicas,
         } = opened;
 
-        let forward_jobs = ForwardJobs::new(&metadata, &registry, &live, &clock);
-        forward_jobs.recover().await;
+        let bridge_jobs = BridgeJobs::new(&metadata, &registry, &live, &clock);
+        bridge_jobs.recover().await;
         let mut tasks = Tasks::default();
         start_delivery(&mut tasks, &fire, &clock, &stopped)?;
         let groups = groups(&metadata, &registry, &live, &metrics, &unmoved_clock);
@@ -172,7 +172,7 @@ impl Node {
             clock,
             for_tests,
             replay_jobs,
-            forward_jobs,
+            bridge_jobs,
             dedup,
             metrics,
             demand: parking_lot::Mutex::default(),
@@ -352,7 +352,7 @@ fn maintain(
     own: NodeAddresses,
     stopped: &CancellationToken,
 ) -> std::io::Result<()> {
-    let run_workers = broker.forward_jobs.clone().run(own, stopped.clone());
+    let run_workers = broker.bridge_jobs.clone().run(own, stopped.clone());
     tasks.spawn("running forward jobs", run_workers);
     let watch_clock = clock_watch::run(stopped.clone());
     tasks.spawn("watching the clock", watch_clock);

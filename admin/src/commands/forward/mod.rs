@@ -1,13 +1,7 @@
-//! `chronosctl forward` and `chronosctl pull`: the jobs that move records to and from another Kafka cluster.
+//! `chronosctl forward`: the jobs that write records to another Kafka cluster.
 
-mod describe;
-mod jobs;
-pub(super) mod pull;
-mod request;
 mod run;
-mod service;
 mod start;
-mod worker;
 
 use std::process::ExitCode;
 
@@ -15,12 +9,15 @@ use clap::Subcommand;
 use output::Format;
 use proto::admin::v1 as pb;
 
-use self::{
-    request::{RedriveArgs, SeekArgs},
-    service::{Direction, client},
-};
 pub use self::{run::RunArgs, start::StartArgs};
-use crate::target::Target;
+use crate::{
+    commands::bridge::{
+        jobs,
+        request::{RedriveArgs, SeekArgs},
+        service::{Direction, client},
+    },
+    target::Target,
+};
 
 /// A command about forwarding.
 #[derive(Debug, Subcommand)]

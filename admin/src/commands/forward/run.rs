@@ -10,13 +10,13 @@ use security::client_settings::PARTITIONER;
 use serde::Serialize;
 use tokio::sync::watch;
 
-use super::{
-    describe,
-    service::Direction,
-    worker::{self, Work},
-};
 use crate::{
     address::{self, KAFKA_PORT},
+    commands::bridge::{
+        describe,
+        service::Direction,
+        worker::{self, Work},
+    },
     endpoint::Endpoint,
     forward::{self, Guarantee, Job, Routing, Settings},
     job::{Assignment, ClientSettings, Control},

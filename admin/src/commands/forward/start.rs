@@ -8,22 +8,20 @@ use common::Retry;
 use output::Format;
 use proto::admin::v1 as pb;
 
-use super::{
-    describe, jobs,
-    service::{Client, client, get},
-};
 use crate::{
     address::{self, KAFKA_PORT},
+    commands::bridge::{
+        describe,
+        first_report::{has_old_report, wait_while},
+        jobs,
+        service::{Client, client, get},
+    },
     endpoint::Endpoint,
     forward, grpc,
     job::ClientSettings,
     key_value::key_value,
     time::millis,
 };
-
-/// How long the worker may take for its first report.
-const REPORT_TIMEOUT: Duration = Duration::from_secs(10);
-const PAUSE: Duration = Duration::from_millis(200);
 
 /// The options of `chronosctl forward start`.
 #[derive(Debug, Args)]
@@ -109,19 +107,6 @@ pub(super) async fn run(
     print(&mut client, format, job).await
 }
 
-/// Returns whether a job with new options still shows what the node's worker for the old ones has reported.
-pub(super) fn has_old_report(job: &pb::ForwardJob, old: &pb::ForwardJob) -> bool {
-    let is_same = match &old.worker {
-        Some(_) => job.worker == old.worker,
-        None => !old.problem.is_empty() && job.problem == old.problem,
-    };
-    let is_external = job
-        .options
-        .as_ref()
-        .is_some_and(|options| options.external_worker);
-    is_same && job.options != old.options && !is_external
-}
-
 /// Prints what a job does, when its worker has reported.
 pub(super) async fn print(
     client: &mut Client,
@@ -132,19 +117,6 @@ pub(super) async fn print(
     output::row(format, &describe::describe(&job), &text(&job))?;
     describe::missing_topics(&job).for_each(|missing| output::warn(&missing));
     Ok(ExitCode::SUCCESS)
-}
-
-/// Asks for a job again while it lacks a report of its worker, for [`REPORT_TIMEOUT`] at most.
-pub(super) async fn wait_while(
-    client: &mut Client,
-    mut job: pb::ForwardJob,
-    lacks_report: impl Fn(&pb::ForwardJob) -> bool,
-) -> anyhow::Result<pb::ForwardJob> {
-    let mut retry = Retry::every(PAUSE).within(REPORT_TIMEOUT);
-    while lacks_report(&job) && retry.pause().await {
-        job = get(client, &job.job_id).await?;
-    }
-    Ok(job)
 }
 
 fn is_starting(job: &pb::ForwardJob) -> bool {

@@ -63,10 +63,10 @@ admin/src/commands/dedup.rs: entries bytes files in_memory filter_bytes filter_r
 admin/src/commands/demo.rs: value offset due_ms arrived_ms lateness_ms
 admin/src/commands/dlq/list.rs: position state time timestamp_ms? ..letter ..content
 admin/src/commands/dlq/redrive.rs: redriven unfinished removed too_many refused skipped already_redriven
-admin/src/commands/forward/describe.rs: job topics from? to state records behind lag
-admin/src/commands/forward/describe.rs: job topics from? to state problem records behind lag_ms retained_bytes dead_letters? open_dead_letters? open_request? last_outcome? deliveries_wait? warnings? worker_host worker_process_id partitions back?
-admin/src/commands/forward/describe.rs: topic partition next_offset end_offset problem?
-admin/src/commands/forward/request.rs: job done message open_dead_letters
+admin/src/commands/bridge/describe.rs: job topics from? to state records behind lag
+admin/src/commands/bridge/describe.rs: job topics from? to state problem records behind lag_ms retained_bytes dead_letters? open_dead_letters? open_request? last_outcome? deliveries_wait? warnings? worker_host worker_process_id partitions back?
+admin/src/commands/bridge/describe.rs: topic partition next_offset end_offset problem?
+admin/src/commands/bridge/request.rs: job done message open_dead_letters
 admin/src/commands/forward/run.rs: topics to job all_records exactly_once
 admin/src/commands/group/control.rs: topic position state failed_tries until until_ms?
 admin/src/commands/group/describe.rs: group type protocol state coordinator assignor members lag

@@ -69,7 +69,7 @@ fn without_secrets(mut image: Image) -> Image {
     for settings in image.broker_configs.values_mut() {
         settings.retain(|name, value| !settings::has_secret(name, value));
     }
-    for job in image.forward_jobs.values_mut() {
+    for job in image.bridge_jobs.values_mut() {
         Arc::make_mut(job).options = job.options.without_secrets();
     }
     image

@@ -7,7 +7,7 @@ use cluster::ClusterMember;
 use common::units::TimestampMs;
 use coordinators::{group::Groups, transaction::Transactions};
 use delivery::{Sessions, SharePartitions, StateStore};
-use jobs::{forward::ForwardJobs, replay::job::ReplayJobs};
+use jobs::{bridge::BridgeJobs, replay::job::ReplayJobs};
 use metadata::{Command, Image, Metadata, MetadataError, Outcome, ProducerIds};
 use partition::{Registry, firing::fire_loop::FireHandle, message_ids::MessageIdIndex};
 use scheduler::Clock;
@@ -73,7 +73,7 @@ pub struct Broker {
     /// The parts of a node that runs with `--for-tests`.
     pub for_tests: Option<Arc<ForTests>>,
     /// The forward jobs.
-    pub forward_jobs: ForwardJobs,
+    pub bridge_jobs: BridgeJobs,
     /// The backups.
     pub backups: Arc<Backups>,
     /// The replay jobs.

@@ -1,6 +1,6 @@
-//! Reads records again, for clients and for jobs: [`replay`] reads ranges of topics, and [`forward`] manages the workers that write to another Kafka cluster.
+//! Reads records again, for clients and for jobs: [`replay`] reads ranges of topics, and [`bridge`] manages the workers of forward jobs and pull jobs.
 
-pub mod forward;
+pub mod bridge;
 pub mod page_token;
 pub mod replay;
 

@@ -22,14 +22,14 @@ pub struct AwaitedInbox {
 impl Image {
     /// Returns whether a pull job writes to a topic.
     pub fn is_pulled(&self, topic: &str) -> bool {
-        let mut pulls = (self.forward_jobs.values()).filter_map(|job| job.options.pull.as_ref());
+        let mut pulls = (self.bridge_jobs.values()).filter_map(|job| job.options.pull.as_ref());
         pulls.any(|pull| pull.topic == topic)
     }
 
     /// Returns the inboxes for which deliveries wait. A job that a drill has paused never reads its inbox.
     pub fn awaited_inboxes(&self) -> Vec<AwaitedInbox> {
         let is_drill = self.restore == Some(Restore::Drill);
-        let jobs = (self.forward_jobs.values()).filter(|job| !(job.is_paused && is_drill));
+        let jobs = (self.bridge_jobs.values()).filter(|job| !(job.is_paused && is_drill));
         let awaited = jobs.filter_map(|job| {
             let options = job.options.pull.as_ref().filter(|pull| pull.waits())?;
             let state = self.pull_states.get(&options.state_key());

@@ -10,8 +10,8 @@ use settings::SettingValues;
 
 use crate::{
     access::AccessCommand,
+    bridge_job::BridgeCommand,
     cluster_change::{ClusterChange, Endpoints},
-    forward_job::ForwardCommand,
     replay_job::JobCommand,
 };
 
@@ -128,8 +128,9 @@ pub enum Command {
     ChangeCluster(ClusterChange),
     /// Creates or changes a replay job.
     ReplayJob(JobCommand),
-    /// Creates or changes a forward job.
-    ForwardJob(ForwardCommand),
+    /// Creates or changes a forward job or a pull job.
+    #[serde(rename = "forward_job")]
+    BridgeJob(BridgeCommand),
     /// Replaces the state of a pull job.
     SavePullState {
         /// See [`settings::PullOptions::state_key`].
@@ -167,13 +168,13 @@ impl Command {
     /// Returns the level from which on all nodes can apply the command.
     pub(super) fn level(&self) -> Level {
         match self {
-            Self::ForwardJob(ForwardCommand::Request { .. }) => Level::JOB_REQUESTS,
-            Self::ForwardJob(ForwardCommand::Create { job } | ForwardCommand::Define { job })
+            Self::BridgeJob(BridgeCommand::Request { .. }) => Level::JOB_REQUESTS,
+            Self::BridgeJob(BridgeCommand::Create { job } | BridgeCommand::Define { job })
                 if job.options.option_of_level_4().is_some() =>
             {
                 Level::JOB_REQUESTS
             }
-            Self::ForwardJob(ForwardCommand::Create { job } | ForwardCommand::Define { job })
+            Self::BridgeJob(BridgeCommand::Create { job } | BridgeCommand::Define { job })
                 if job
                     .options
                     .pull
@@ -182,7 +183,7 @@ impl Command {
             {
                 Level::INBOX_WAITS
             }
-            Self::ForwardJob(ForwardCommand::Create { job } | ForwardCommand::Define { job })
+            Self::BridgeJob(BridgeCommand::Create { job } | BridgeCommand::Define { job })
                 if job.options.pull.is_some() =>
             {
                 Level::PULL_JOBS
@@ -207,12 +208,12 @@ impl Command {
                 | JobCommand::Advance { .. }
                 | JobCommand::Remove { .. },
             )
-            | Self::ForwardJob(
-                ForwardCommand::Create { .. }
-                | ForwardCommand::Define { .. }
-                | ForwardCommand::SetPaused { .. }
-                | ForwardCommand::Advance { .. }
-                | ForwardCommand::Remove { .. },
+            | Self::BridgeJob(
+                BridgeCommand::Create { .. }
+                | BridgeCommand::Define { .. }
+                | BridgeCommand::SetPaused { .. }
+                | BridgeCommand::Advance { .. }
+                | BridgeCommand::Remove { .. },
             )
             | Self::Access(
                 AccessCommand::AddUser { .. }
@@ -259,7 +260,7 @@ impl fmt::Display for Command {
                 change.partitions.len()
             ),
             Self::ReplayJob(command) => write!(f, "replay job: {command}"),
-            Self::ForwardJob(command) => write!(f, "forward job: {command}"),
+            Self::BridgeJob(command) => write!(f, "forward job: {command}"),
             Self::KeepEndedRule { .. } => f.write_str("keep the rule for ended schedules"),
             Self::SavePullState { key, .. } => write!(f, "save the pull state {key}"),
             Self::Backup(_) => f.write_str("change the state of backups"),

@@ -15,9 +15,9 @@ use settings::topic_config::{COPIED_HEADERS, ENDED_SCHEDULES, INVALID_HEADERS};
 use crate::{
     access::Access,
     backup_state::BackupState,
+    bridge_job::{BridgeCommand, BridgeJob},
     cluster_change::Broker,
     command::Command,
-    forward_job::{ForwardCommand, ForwardJob},
     internal_topics::{SHARE_GROUP_STATE, is_internal},
     outcome::Outcome,
     pull_state::PullState,
@@ -64,8 +64,8 @@ pub struct Image {
     #[serde(default)]
     pub replay_jobs: BTreeMap<String, Arc<ReplayJob>>,
     /// The forward jobs and pull jobs by id.
-    #[serde(default)]
-    pub forward_jobs: BTreeMap<String, Arc<ForwardJob>>,
+    #[serde(default, rename = "forward_jobs")]
+    pub bridge_jobs: BTreeMap<String, Arc<BridgeJob>>,
     /// The states of pull jobs, by [`settings::PullOptions::state_key`].
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub pull_states: BTreeMap<String, Arc<PullState>>,
@@ -178,9 +178,9 @@ impl Image {
     }
 
     /// Changes a forward or pull job, and removes the states that have neither a job nor a topic.
-    fn change_job(&mut self, command: ForwardCommand) -> Outcome {
+    fn change_job(&mut self, command: BridgeCommand) -> Outcome {
         let jobs = self
-            .forward_jobs
+            .bridge_jobs
             .values()
             .filter_map(|job| job.options.pull.as_ref());
         let used: Vec<_> = jobs.map(settings::PullOptions::state_key).collect();
@@ -190,7 +190,7 @@ impl Image {
                     .split_once('/')
                     .is_some_and(|(topic, _)| self.topics.contains_key(topic))
         });
-        command.apply(&mut self.forward_jobs)
+        command.apply(&mut self.bridge_jobs)
     }
 
     /// Fails if the level of the cluster does not allow a command.
@@ -201,7 +201,7 @@ impl Image {
         if !self.has_members()
             && matches!(
                 command,
-                Command::ForwardJob(_)
+                Command::BridgeJob(_)
                     | Command::SavePullState { .. }
                     | Command::KeepEndedRule { .. }
                     | Command::Backup(_)
@@ -360,7 +360,7 @@ impl Image {
             }
             Command::ChangeCluster(change) => change.apply(self),
             Command::ReplayJob(command) => command.apply(&mut self.replay_jobs),
-            Command::ForwardJob(command) => self.change_job(command),
+            Command::BridgeJob(command) => self.change_job(command),
             Command::SavePullState { key, state } => state.apply(key, &mut self.pull_states),
             Command::Backup(command) => self.backup.apply(command),
             Command::Access(command) => command.apply(Arc::make_mut(&mut self.access)),

@@ -13,11 +13,11 @@
 mod access;
 mod awaited_inboxes;
 mod backup_state;
+mod bridge_job;
 mod cluster_change;
 mod command;
 mod elections;
 mod error;
-mod forward_job;
 mod handle;
 mod image;
 mod internal_topics;
@@ -38,13 +38,13 @@ mod tests;
 pub use access::{Access, AccessCommand, NewUser};
 pub use awaited_inboxes::AwaitedInbox;
 pub use backup_state::{BackupCommand, BackupState, KnownGeneration};
+pub use bridge_job::{
+    BridgeCommand, BridgeJob, BridgeProgress, JobAction, JobRequest, JobSummary, RequestOutcome,
+};
 pub use cluster_change::Endpoints;
 pub use cluster_change::{Broker, ClusterChange, Member, PartitionChange, REPLICAS};
 pub use command::Command;
 pub use error::{MetadataError, NO_MAJORITY};
-pub use forward_job::{
-    ForwardCommand, ForwardJob, ForwardProgress, JobAction, JobRequest, JobSummary, RequestOutcome,
-};
 pub use handle::random_uuid;
 pub use handle::{MemberOptions, Metadata, MetadataOptions};
 pub use image::alter;

@@ -36,7 +36,7 @@ pub(super) async fn update(
     if restore.is_some()
         && !request.force
         && broker.config.get().backup.restore_pending
-        && let Some(job) = broker.forward_jobs.pull_job_behind()
+        && let Some(job) = broker.bridge_jobs.pull_job_behind()
     {
         let why = format!(
             "the pull job {job} has not caught up, so cancelled records could be delivered; chronosctl pull status shows why, and --force does not wait"

@@ -8,9 +8,9 @@
 //! A call of another node is never sent on, so there are no loops. If a node did not handle a call because it does not lead the partition any more, or
 //! because it is gone, the call is sent again after the next leader is known.
 
+mod bridge;
 mod call;
 mod divided;
-mod forward;
 mod groups;
 mod jobs;
 mod nodes;

@@ -80,13 +80,13 @@ fn route(method: &str) -> Option<Route> {
 
         "Ack" | "Nack" | "Reject" | "Extend" => by!(relay_to_leader, partition_of_token),
 
-        "CreateForwardJob" => by!(forward_jobs::<pb::CreateForwardJobResponse>),
-        "GetForwardJob" => by!(forward_jobs::<pb::GetForwardJobResponse>),
-        "ListForwardJobs" => by!(forward_jobs::<pb::ListForwardJobsResponse>),
-        "PauseForwardJob" => by!(forward_jobs::<pb::PauseForwardJobResponse>),
-        "ResumeForwardJob" => by!(forward_jobs::<pb::ResumeForwardJobResponse>),
-        "SeekForwardJob" => by!(forward_jobs::<pb::SeekForwardJobResponse>),
-        "RedriveForwardJob" => by!(forward_jobs::<pb::RedriveForwardJobResponse>),
+        "CreateForwardJob" => by!(bridge_jobs::<pb::CreateForwardJobResponse>),
+        "GetForwardJob" => by!(bridge_jobs::<pb::GetForwardJobResponse>),
+        "ListForwardJobs" => by!(bridge_jobs::<pb::ListForwardJobsResponse>),
+        "PauseForwardJob" => by!(bridge_jobs::<pb::PauseForwardJobResponse>),
+        "ResumeForwardJob" => by!(bridge_jobs::<pb::ResumeForwardJobResponse>),
+        "SeekForwardJob" => by!(bridge_jobs::<pb::SeekForwardJobResponse>),
+        "RedriveForwardJob" => by!(bridge_jobs::<pb::RedriveForwardJobResponse>),
         "ReportForwardProgress" => by!(report_forward_progress),
         "ReportInboxRead" => by!(report_inbox_read),
         "DeleteForwardJob" | "GetPullState" | "SavePullState" | "GetBackup"

@@ -49,7 +49,7 @@ pub(super) fn of_single_node(
     for topic in image.topics.values_mut() {
         Arc::make_mut(topic).partitions.fill(alone.clone());
     }
-    for job in image.forward_jobs.values_mut() {
+    for job in image.bridge_jobs.values_mut() {
         // A pull job must read the cancels since the point before anything is delivered.
         Arc::make_mut(job).is_paused |= restore == Restore::Drill || job.options.pull.is_none();
     }
@@ -81,7 +81,7 @@ pub(super) fn of_single_node(
         .filter(|(name, value)| own.get(*name) != Some(value));
     differing.extend(lacking.map(|(name, value)| (name.clone(), value.clone())));
     // The node would remove the job.
-    let defined = image.forward_jobs.values().filter(|job| job.in_settings);
+    let defined = image.bridge_jobs.values().filter(|job| job.in_settings);
     differing.extend(defined.filter_map(|job| {
         match &job.options.pull {
             Some(pull) => config

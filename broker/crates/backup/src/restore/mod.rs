@@ -86,7 +86,7 @@ impl Plan {
             image
                 .topics
                 .retain(|name, found| name == topic || found.internal);
-            image.forward_jobs.clear();
+            image.bridge_jobs.clear();
             image.replay_jobs.clear();
         }
         // The names become those of folders.

@@ -76,7 +76,7 @@ pub(super) fn has_data(image: &Image) -> bool {
         || !image.group_configs.is_empty()
         || !image.client_metrics_configs.is_empty()
         || !image.replay_jobs.is_empty()
-        || !image.forward_jobs.is_empty()
+        || !image.bridge_jobs.is_empty()
         || !image.access.is_unused()
 }
 

@@ -193,7 +193,7 @@ fn users_acls_and_quotas_keep_their_names() {
 fn pull_jobs_keep_their_stored_names() {
     let mut job = forward_job();
     job["options"]["pull"] = json!({"inbox": "i", "topic": "t", "back": true, "start": -2, "drops_overdue": true, "key_is_schedule_key": true});
-    assert_stored_form::<ForwardJob>(&job);
+    assert_stored_form::<BridgeJob>(&job);
     let state =
         json!({"version": 1, "value": "{}", "accepts_duplicates": true, "skips_lost": true});
     assert_stored_form::<Command>(&json!({"save_pull_state": {"key": "t/i", "state": state}}));

@@ -9,16 +9,16 @@ use output::Format;
 use proto::admin::v1::{self as pb, cluster_service_client::ClusterServiceClient};
 
 pub use self::start::StartArgs;
-use super::{
-    describe::{self, pull_options},
-    jobs,
-    request::{self, RedriveArgs, SeekArgs},
-    service::{Direction::Pull, client},
-    start::wait_while,
-    worker::{self, Work},
-};
 use crate::{
     address::{self, KAFKA_PORT},
+    commands::bridge::{
+        describe::{self, pull_options},
+        first_report::wait_while,
+        jobs,
+        request::{self, RedriveArgs, SeekArgs},
+        service::{Direction::Pull, client},
+        worker::{self, Work},
+    },
     grpc,
     job::ClientSettings,
     kafka, pull,

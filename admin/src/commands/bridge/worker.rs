@@ -15,15 +15,15 @@ use crate::{
 };
 
 /// Moves records until a stop is requested. It gets a thread of its own.
-pub(super) type Work = Box<dyn FnOnce(&Control, &Handle) -> anyhow::Result<()> + Send>;
+pub(crate) type Work = Box<dyn FnOnce(&Control, &Handle) -> anyhow::Result<()> + Send>;
 
 /// Returns the address of the gRPC API. It mostly listens on 127.0.0.1, for which no public authority signs a certificate.
-pub(super) async fn admin(target: &Target, bootstrap: &Endpoint) -> anyhow::Result<Endpoint> {
+pub(crate) async fn admin(target: &Target, bootstrap: &Endpoint) -> anyhow::Result<Endpoint> {
     Ok(target.admin().await?.with_host_of(bootstrap))
 }
 
 /// Works for a job of the node until a stop is requested.
-pub(super) async fn run_job(
+pub(crate) async fn run_job(
     admin: &Endpoint,
     (direction, name): (Direction, &str),
     stop: &mut StopRequests,
@@ -69,7 +69,7 @@ pub(super) async fn run_job(
 }
 
 /// Works until a stop is requested, or until `end` says why the worker must not continue.
-pub(super) async fn run_until(
+pub(crate) async fn run_until(
     work: Work,
     control: Control,
     stop: &mut StopRequests,

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use common::units::TopicId;
-use jobs::forward::{JobStatus, PartitionReport, Report, Worker};
+use jobs::bridge::{JobStatus, PartitionReport, Report, Worker};
 use metadata::{JobAction, JobRequest, JobSummary, RequestOutcome};
 use proto::admin::v1 as pb;
 use settings::{ForwardOptions, PullOptions};

@@ -24,7 +24,7 @@ struct Row {
 
 /// A job in JSON and YAML.
 #[derive(Serialize)]
-pub(super) struct Described {
+pub(crate) struct Described {
     job: String,
     topics: Vec<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -68,11 +68,11 @@ struct PartitionRow {
 
 /// The forward jobs and topic problems that the status of pull jobs also shows.
 #[derive(Clone, Copy)]
-pub(super) struct Related<'a> {
+pub(crate) struct Related<'a> {
     /// All forward jobs. Some are ways back.
-    pub(super) forward_jobs: &'a [pb::ForwardJob],
+    pub(crate) forward_jobs: &'a [pb::ForwardJob],
     /// Problems of any topics.
-    pub(super) of_topics: &'a [pb::HealthProblem],
+    pub(crate) of_topics: &'a [pb::HealthProblem],
 }
 
 impl<'a> Related<'a> {
@@ -117,7 +117,7 @@ impl<'a> Related<'a> {
 }
 
 /// Prints a table of jobs, and a sentence for each problem.
-pub(super) fn jobs(
+pub(crate) fn jobs(
     format: Format,
     jobs: &[pb::ForwardJob],
     related: Related<'_>,
@@ -135,7 +135,7 @@ pub(super) fn jobs(
 }
 
 /// Prints a job and its partitions.
-pub(super) fn job(
+pub(crate) fn job(
     format: Format,
     job: &pb::ForwardJob,
     related: Related<'_>,
@@ -163,12 +163,12 @@ pub(super) fn job(
     Ok(())
 }
 
-pub(super) fn pull_options(job: &pb::ForwardJob) -> Option<&pb::PullOptions> {
+pub(crate) fn pull_options(job: &pb::ForwardJob) -> Option<&pb::PullOptions> {
     job.options.as_ref()?.pull.as_ref()
 }
 
 /// Returns the name of the forward job that writes the records of a pull job back.
-pub(super) fn back_id(options: &pb::ForwardJobOptions) -> Option<String> {
+pub(crate) fn back_id(options: &pb::ForwardJobOptions) -> Option<String> {
     let pull = options.pull.as_ref().filter(|pull| pull.back)?;
     Some(format!("{}.back", pull.topic))
 }
@@ -271,7 +271,7 @@ fn last_outcome(job: &pb::ForwardJob) -> Option<String> {
 }
 
 /// Returns the sentence for a job that works.
-pub(super) fn forwarding(
+pub(crate) fn forwarding(
     topics: &[String],
     to: &str,
     job: &str,
@@ -289,7 +289,7 @@ pub(super) fn forwarding(
 }
 
 /// Returns a sentence for each problem of a job.
-pub(super) fn problems(job: &pb::ForwardJob) -> Vec<String> {
+pub(crate) fn problems(job: &pb::ForwardJob) -> Vec<String> {
     let of_job = problem(job).map(|problem| format!("job {}: {problem}", job.job_id));
     let of_partitions = job
         .partitions
@@ -308,7 +308,7 @@ pub(super) fn problems(job: &pb::ForwardJob) -> Vec<String> {
 }
 
 /// Returns a sentence for each topic that a job names and that does not exist.
-pub(super) fn missing_topics(job: &pb::ForwardJob) -> impl Iterator<Item = String> {
+pub(crate) fn missing_topics(job: &pb::ForwardJob) -> impl Iterator<Item = String> {
     let names = job.options.iter().flat_map(|options| &options.topics);
     let exists = |name: &str| {
         job.partitions
@@ -320,7 +320,7 @@ pub(super) fn missing_topics(job: &pb::ForwardJob) -> impl Iterator<Item = Strin
 }
 
 /// Returns why a job forwards nothing.
-pub(super) fn problem(job: &pb::ForwardJob) -> Option<String> {
+pub(crate) fn problem(job: &pb::ForwardJob) -> Option<String> {
     Some(job.problem.clone()).filter(|problem| !problem.is_empty())
 }
 
@@ -361,7 +361,7 @@ fn row(job: &pb::ForwardJob) -> Row {
 }
 
 /// Returns a job for JSON and YAML.
-pub(super) fn describe(job: &pb::ForwardJob) -> Described {
+pub(crate) fn describe(job: &pb::ForwardJob) -> Described {
     let (topics, from, to) = route(job);
     let worker = job.worker.as_ref();
     Described {

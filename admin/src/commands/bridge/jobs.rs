@@ -13,9 +13,9 @@ use super::{
 use crate::grpc;
 
 /// The name of a job that was given none.
-pub(super) const DEFAULT: &str = "default";
+pub(crate) const DEFAULT: &str = "default";
 
-pub(super) async fn status(
+pub(crate) async fn status(
     mut client: Client,
     format: Format,
     (direction, of_topics): (Direction, &[pb::HealthProblem]),
@@ -36,7 +36,7 @@ pub(super) async fn status(
     Ok(ExitCode::SUCCESS)
 }
 
-pub(super) async fn pause(
+pub(crate) async fn pause(
     client: &mut Client,
     direction: Direction,
     job: Option<String>,
@@ -52,7 +52,7 @@ pub(super) async fn pause(
         .unwrap_or_default())
 }
 
-pub(super) async fn resume(
+pub(crate) async fn resume(
     client: &mut Client,
     direction: Direction,
     job: Option<String>,
@@ -67,7 +67,7 @@ pub(super) async fn resume(
         .unwrap_or_default())
 }
 
-pub(super) async fn stop(
+pub(crate) async fn stop(
     mut client: Client,
     format: Format,
     direction: Direction,
@@ -108,7 +108,7 @@ _ => String::new(),
     Ok(ExitCode::SUCCESS)
 }
 
-pub(super) async fn delete(client: &mut Client, job: &pb::ForwardJob) -> anyhow::Result<()> {
+pub(crate) async fn delete(client: &mut Client, job: &pb::ForwardJob) -> anyhow::Result<()> {
     let answer = client
         .delete_forward_job(pb::DeleteForwardJobRequest {
             job_id: job.job_id.clone(),
@@ -117,7 +117,7 @@ pub(super) async fn delete(client: &mut Client, job: &pb::ForwardJob) -> anyhow:
     answer.map(drop).map_err(grpc::to_error)
 }
 
-pub(super) async fn find(
+pub(crate) async fn find(
     client: &mut Client,
     direction: Direction,
     given: Option<String>,

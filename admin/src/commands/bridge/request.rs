@@ -56,7 +56,7 @@ struct Row<'a> {
 }
 
 /// Returns the timestamp of ListOffsets for a position in a log.
-pub(super) fn position(text: &str) -> anyhow::Result<i64> {
+pub(crate) fn position(text: &str) -> anyhow::Result<i64> {
     Ok(match text {
         "latest" => LATEST,
         "earliest" => EARLIEST,
@@ -74,7 +74,7 @@ pub(super) fn position(text: &str) -> anyhow::Result<i64> {
     })
 }
 
-pub(super) async fn seek(
+pub(crate) async fn seek(
     mut client: Client,
     format: Format,
     direction: Direction,
@@ -89,7 +89,7 @@ pub(super) async fn seek(
     wait(client, format, direction, job, request_id).await
 }
 
-pub(super) async fn redrive(
+pub(crate) async fn redrive(
     mut client: Client,
     format: Format,
     direction: Direction,

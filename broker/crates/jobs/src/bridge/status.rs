@@ -6,7 +6,7 @@ use common::{
     topic_patterns::matches_any,
     units::{Offset, PartitionKey, TimestampMs, TopicId},
 };
-use metadata::{ForwardJob, Image, JobRequest, JobSummary};
+use metadata::{BridgeJob, Image, JobRequest, JobSummary};
 use partition::{Partition, Registry, Slot};
 use proto::admin::v1::PullStatus;
 
@@ -26,7 +26,7 @@ pub(super) type PartitionProblems = BTreeMap<(TopicId, i32), String>;
 #[derive(Clone, Debug)]
 pub struct JobStatus {
     /// The job, with the progress that is saved.
-    pub job: Arc<ForwardJob>,
+    pub job: Arc<BridgeJob>,
     /// The id of this node.
     pub node: i32,
     /// The worker, if it has reported in the last seconds.
@@ -77,7 +77,7 @@ pub struct PartitionStatus {
 }
 
 /// Returns whether the deliveries of a pull job wait in a partition that this node leads.
-fn deliveries_wait(job: &ForwardJob, image: &Image, registry: &Registry, now: TimestampMs) -> bool {
+fn deliveries_wait(job: &BridgeJob, image: &Image, registry: &Registry, now: TimestampMs) -> bool {
     let Some(awaited) = (image.awaited_inboxes().into_iter()).find(|inbox| inbox.job == job.id)
     else {
         return false;
@@ -92,7 +92,7 @@ fn deliveries_wait(job: &ForwardJob, image: &Image, registry: &Registry, now: Ti
 impl JobStatus {
     /// Blocks on the disk.
     pub(super) fn new(
-        job: Arc<ForwardJob>,
+        job: Arc<BridgeJob>,
         live: &Live,
         image: &Image,
         registry: &Registry,
@@ -236,7 +236,7 @@ impl JobStatus {
     }
 }
 
-fn problem(job: &ForwardJob, live: &Live) -> String {
+fn problem(job: &BridgeJob, live: &Live) -> String {
     if job.is_paused && (job.options.pull.is_none() || live.worker().is_none()) {
         String::new()
     } else if let Some(failure) = &live.failure {

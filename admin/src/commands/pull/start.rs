@@ -10,12 +10,12 @@ use tokio::time::Instant;
 
 use crate::{
     address::{self, KAFKA_PORT},
-    commands::forward::{
+    commands::bridge::{
         describe::{self, pull_options},
+        first_report::has_old_report,
         jobs,
         request::position,
         service::{Client, get},
-        start::has_old_report,
     },
     forward, grpc,
     job::ClientSettings,

@@ -1,16 +1,15 @@
-//! Manages forward jobs: they write records of this cluster to another Kafka cluster, the target. See `docs/using/beside-kafka.md`.
+//! Manages bridge jobs. A forward job writes records of this cluster to another Kafka cluster, the target; a pull job reads that cluster. See `docs/using/beside-kafka.md`.
 //!
 //! ```text
 //! settings, gRPC ──> metadata: the jobs ──> supervisor ──starts──> worker process (`chronosctl forward run`) ──> target
 //!                                                                      │ each second
-//!                    retention <── progress <── ForwardJobs::report <──┘
+//!                    retention <── progress <── BridgeJobs::report <──┘
 //! ```
 //! The node does not link a Kafka client: only the worker writes to the target, where it also finds its progress. The node knows the progress
 //! from the worker's reports. It needs it to keep records that are not forwarded yet. In a cluster, the controller runs the workers and saves the
 //! progress, and each node gets the reports.
 //!
-//! A pull job is a job of the same list, whose worker reads the other cluster. `pull.rs` stores its progress. `requests.rs` passes seeks and
-//! redrives to workers.
+//! `pull.rs` stores the progress of pull jobs. `requests.rs` passes seeks and redrives to workers.
 
 mod conflicts;
 mod in_settings;
@@ -38,7 +37,7 @@ pub use self::{
     supervisor::NodeAddresses,
 };
 use metadata::{
-    Command, ForwardCommand, ForwardJob, ForwardProgress, Metadata, MetadataError, Outcome,
+    BridgeCommand, BridgeJob, BridgeProgress, Command, Metadata, MetadataError, Outcome,
 };
 use partition::{Partition, Registry};
 use peers::level::Level;
@@ -49,7 +48,7 @@ const JOBS_MAX: usize = 100;
 
 /// The reason why a job cannot be created or changed.
 #[derive(Debug, Error)]
-pub enum ForwardError {
+pub enum BridgeError {
     /// There is another job with this id.
     #[error(
         "there is a job {0} with other options; change it with --replace, or name another job with --job"
@@ -82,18 +81,18 @@ pub enum ForwardError {
 }
 
 /// Fails if the settings define a job.
-fn check_changeable(job: &ForwardJob) -> Result<(), ForwardError> {
+fn check_changeable(job: &BridgeJob) -> Result<(), BridgeError> {
     let keys = match job.options.pull {
         _ if !job.in_settings => return Ok(()),
         Some(_) => "pull.inbox and pull.bootstrap.servers",
         None => "forward.topics and forward.bootstrap.servers",
     };
-    Err(ForwardError::InSettings(job.id.clone(), keys))
+    Err(BridgeError::InSettings(job.id.clone(), keys))
 }
 
 /// All forward jobs and pull jobs of a node. All clones share the same state.
 #[derive(Clone, Debug)]
-pub struct ForwardJobs {
+pub struct BridgeJobs {
     metadata: Metadata,
     registry: Arc<Registry>,
     config: LiveConfig,
@@ -104,7 +103,7 @@ pub struct ForwardJobs {
     stalls: Arc<Mutex<HashMap<String, Stalls>>>,
 }
 
-impl ForwardJobs {
+impl BridgeJobs {
     /// Creates the list of jobs. Their workers start only after [`Self::run`] is called.
     pub fn new(
         metadata: &Metadata,
@@ -129,7 +128,7 @@ impl ForwardJobs {
             return;
         }
         let (image, partitions) = (self.metadata.image(), self.registry.online());
-        for job in image.forward_jobs.values() {
+        for job in image.bridge_jobs.values() {
             let mut live = self.live.lock();
             let saved = &mut Live::of(&mut live, job).progress;
             for partition in &partitions {
@@ -139,14 +138,14 @@ impl ForwardJobs {
         self.save_progress().await;
     }
 
-    fn job(&self, id: &str) -> Result<Arc<ForwardJob>, ForwardError> {
+    fn job(&self, id: &str) -> Result<Arc<BridgeJob>, BridgeError> {
         let image = self.metadata.image();
-        let job = image.forward_jobs.get(id).cloned();
-        job.ok_or_else(|| ForwardError::NotFound(id.to_owned()))
+        let job = image.bridge_jobs.get(id).cloned();
+        job.ok_or_else(|| BridgeError::NotFound(id.to_owned()))
     }
 
     /// Returns the state of a job. Blocks on the disk.
-    pub fn get(&self, id: &str) -> Result<JobStatus, ForwardError> {
+    pub fn get(&self, id: &str) -> Result<JobStatus, BridgeError> {
         let job = self.job(id)?;
         Ok(self.status(&job))
     }
@@ -154,11 +153,11 @@ impl ForwardJobs {
     /// Returns the state of all jobs, ordered by id. Blocks on the disk.
     pub fn list(&self) -> Vec<JobStatus> {
         let image = self.metadata.image();
-        let jobs = image.forward_jobs.values();
+        let jobs = image.bridge_jobs.values();
         jobs.map(|job| self.status(job)).collect()
     }
 
-    fn status(&self, job: &Arc<ForwardJob>) -> JobStatus {
+    fn status(&self, job: &Arc<BridgeJob>) -> JobStatus {
         let live = self.live(job);
         let (image, now) = (self.metadata.image(), self.clock.wall());
         let mut status = JobStatus::new(Arc::clone(job), &live, &image, &self.registry, now);
@@ -187,7 +186,7 @@ impl ForwardJobs {
     }
 
     /// Returns what is known of a job's worker and progress.
-    fn live(&self, job: &ForwardJob) -> Live {
+    fn live(&self, job: &BridgeJob) -> Live {
         let live = self.live.lock().get(&job.id).cloned();
         let live = live.filter(|live| live.is_of(job) && (live.is_recent() || self.runs_workers()));
         live.unwrap_or_else(|| Live::new(job))
@@ -199,14 +198,14 @@ impl ForwardJobs {
         id: &str,
         options: ForwardOptions,
         replace: bool,
-    ) -> Result<Arc<ForwardJob>, ForwardError> {
+    ) -> Result<Arc<BridgeJob>, BridgeError> {
         let options = self.with_defaults(id, options);
         self.check_fit(id, &options)?;
-        let known = |job: Arc<ForwardJob>| {
+        let known = |job: Arc<BridgeJob>| {
             if job.options == options {
                 Ok(job)
             } else {
-                Err(ForwardError::Exists(id.to_owned()))
+                Err(BridgeError::Exists(id.to_owned()))
             }
         };
         if let Ok(job) = self.job(id) {
@@ -215,20 +214,20 @@ impl ForwardJobs {
             }
             check_changeable(&job)?;
             let job = Box::new(self.new_job(id, options.clone(), false));
-            self.propose(id, ForwardCommand::Define { job }).await?;
+            self.propose(id, BridgeCommand::Define { job }).await?;
             return self.job(id).and_then(known);
         }
-        if self.metadata.image().forward_jobs.len() >= JOBS_MAX {
-            return Err(ForwardError::TooMany);
+        if self.metadata.image().bridge_jobs.len() >= JOBS_MAX {
+            return Err(BridgeError::TooMany);
         }
         let job = Box::new(self.new_job(id, options.clone(), false));
-        self.propose(id, ForwardCommand::Create { job }).await?;
+        self.propose(id, BridgeCommand::Create { job }).await?;
         // Another request may have been faster.
         self.job(id).and_then(known)
     }
 
     /// Fails if the level of the cluster or another job excludes a job.
-    fn check_fit(&self, id: &str, options: &ForwardOptions) -> Result<(), ForwardError> {
+    fn check_fit(&self, id: &str, options: &ForwardOptions) -> Result<(), BridgeError> {
         let image = self.metadata.image();
         if let Some(pull) = options.pull.as_ref().filter(|_| image.has_members()) {
             let allowed = if pull.waits() {
@@ -236,28 +235,28 @@ impl ForwardJobs {
             } else {
                 (image.level).require(Level::PULL_JOBS, format_args!("a pull job"))
             };
-            allowed.map_err(|error| ForwardError::Conflict(error.to_string()))?;
+            allowed.map_err(|error| BridgeError::Conflict(error.to_string()))?;
         }
         if let Some(after_ms) = options.pull.as_ref().and_then(|pull| pull.after_ms) {
             common::record_defaults::check_delay(after_ms, self.config.get().schedule_max_delay_ms)
-                .map_err(ForwardError::Conflict)?;
+                .map_err(BridgeError::Conflict)?;
         }
         if let Some(option) = options.option_of_level_4() {
             self.require_requests(option)?;
         }
         let conflict = image
-            .forward_jobs
+            .bridge_jobs
             .values()
             .find_map(|job| conflicts::between((id, options), (&job.id, &job.options)));
-        conflict.map_or(Ok(()), |why| Err(ForwardError::Conflict(why)))
+        conflict.map_or(Ok(()), |why| Err(BridgeError::Conflict(why)))
     }
 
     fn is_drill(&self) -> bool {
         self.metadata.image().restore == Some(peers::Restore::Drill)
     }
 
-    fn new_job(&self, id: &str, options: ForwardOptions, in_settings: bool) -> ForwardJob {
-        ForwardJob {
+    fn new_job(&self, id: &str, options: ForwardOptions, in_settings: bool) -> BridgeJob {
+        BridgeJob {
             id: id.to_owned(),
             in_settings,
             node: self.config.get().node_id,
@@ -267,48 +266,48 @@ impl ForwardJobs {
                 && (self.is_drill()
                     || self.config.get().backup.restore_pending && options.pull.is_none()),
             options,
-            progress: ForwardProgress::default(),
+            progress: BridgeProgress::default(),
             request: None,
         }
     }
 
     /// Pauses or resumes a job.
-    pub async fn set_paused(&self, id: &str, is_paused: bool) -> Result<(), ForwardError> {
+    pub async fn set_paused(&self, id: &str, is_paused: bool) -> Result<(), BridgeError> {
         let id = id.to_owned();
-        self.propose(&id.clone(), ForwardCommand::SetPaused { id, is_paused })
+        self.propose(&id.clone(), BridgeCommand::SetPaused { id, is_paused })
             .await
     }
 
     /// Deletes a job.
-    pub async fn remove(&self, id: &str) -> Result<(), ForwardError> {
+    pub async fn remove(&self, id: &str) -> Result<(), BridgeError> {
         check_changeable(&*self.job(id)?)?;
         let image = self.metadata.image();
-        let mut jobs = image.forward_jobs.values();
+        let mut jobs = image.bridge_jobs.values();
         if let Some(pull) =
             jobs.find(|job| job.options.back_job().is_some_and(|(back, _)| back == id))
         {
-            return Err(ForwardError::Conflict(format!(
+            return Err(BridgeError::Conflict(format!(
                 "the pull job {} needs the job {id}; stop that one first",
                 pull.id
             )));
         }
-        self.propose(id, ForwardCommand::Remove { id: id.to_owned() })
+        self.propose(id, BridgeCommand::Remove { id: id.to_owned() })
             .await
     }
 
-    async fn propose(&self, id: &str, command: ForwardCommand) -> Result<(), ForwardError> {
-        let command = Command::ForwardJob(command);
+    async fn propose(&self, id: &str, command: BridgeCommand) -> Result<(), BridgeError> {
+        let command = Command::BridgeJob(command);
         match self.metadata.propose(command).await? {
-            Outcome::NoSuchJob => Err(ForwardError::NotFound(id.to_owned())),
+            Outcome::NoSuchJob => Err(BridgeError::NotFound(id.to_owned())),
             _ => Ok(()),
         }
     }
 
     /// Takes the report of a worker.
-    pub fn report(&self, id: &str, mut report: Report) -> Result<(), ForwardError> {
+    pub fn report(&self, id: &str, mut report: Report) -> Result<(), BridgeError> {
         let job = self.job(id)?;
         if report.job_created_ms != job.created_ms {
-            return Err(ForwardError::NotFound(id.to_owned()));
+            return Err(BridgeError::NotFound(id.to_owned()));
         }
         let (image, runs_workers) = (self.metadata.image(), self.runs_workers());
         report.partitions.retain(|reported| {
@@ -327,7 +326,7 @@ impl ForwardJobs {
         if live.take(report) {
             Ok(())
         } else {
-            Err(ForwardError::Replaced(id.to_owned()))
+            Err(BridgeError::Replaced(id.to_owned()))
         }
     }
 
@@ -335,7 +334,7 @@ impl ForwardJobs {
     /// the settings.
     pub fn needed(&self) -> impl Fn(&Partition) -> Option<NeededRecords> {
         let image = self.metadata.image();
-        let jobs = image.forward_jobs.values();
+        let jobs = image.bridge_jobs.values();
         let jobs: Vec<_> = jobs
             .map(|job| (job.options.topics.clone(), self.live(job).progress))
             .collect();
@@ -364,7 +363,7 @@ impl ForwardJobs {
     /// Saves the progress of all jobs in the metadata, so that retention knows it after a restart.
     async fn save_progress(&self) {
         let image = self.metadata.image();
-        for job in image.forward_jobs.values() {
+        for job in image.bridge_jobs.values() {
             let mut progress = self.live(job).progress;
             let exists = |topic| image.topic_by_id(topic).is_some();
             progress.next.retain(|topic, _| exists(*topic));
@@ -372,7 +371,7 @@ impl ForwardJobs {
             if progress == job.progress {
                 continue;
             }
-            let advance = ForwardCommand::Advance {
+            let advance = BridgeCommand::Advance {
                 id: job.id.clone(),
                 created_ms: job.created_ms,
                 progress,

@@ -1,4 +1,4 @@
-//! Defines forward jobs as the metadata stores them. Names of fields must not change, because logs of earlier releases have them.
+//! Defines bridge jobs as the metadata stores them. Names of fields must not change, because logs of earlier releases have them.
 
 use std::{collections::BTreeMap, fmt, sync::Arc};
 
@@ -8,9 +8,9 @@ use settings::ForwardOptions;
 
 use crate::outcome::Outcome;
 
-/// A forward job: its worker writes records of this cluster to another Kafka cluster, the target. With `options.pull`, it is a pull job.
+/// A job that moves records between this cluster and another Kafka cluster: a pull job if it has `options.pull`, otherwise a forward job.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ForwardJob {
+pub struct BridgeJob {
     /// The id of the job.
     pub id: String,
     /// The options of the job.
@@ -24,7 +24,7 @@ pub struct ForwardJob {
     /// Whether a client has paused the job.
     pub is_paused: bool,
     /// The progress of the job.
-    pub progress: ForwardProgress,
+    pub progress: BridgeProgress,
     /// The last request of an operator. It is done when the summary has its outcome, or a later one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub request: Option<JobRequest>,
@@ -75,9 +75,9 @@ pub struct RequestOutcome {
     pub message: String,
 }
 
-/// How far a forward job is. The target decides where a worker continues; retention needs to know it, too, when the target is away.
+/// How far a job is. The target decides where a worker continues; retention needs to know it, too, when the target is away.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ForwardProgress {
+pub struct BridgeProgress {
     /// The number of forwarded records.
     pub records: u64,
     /// The part of `records` that workers before the last one forwarded.
@@ -94,7 +94,7 @@ pub struct ForwardProgress {
     pub summary: Option<JobSummary>,
 }
 
-impl ForwardProgress {
+impl BridgeProgress {
     /// Returns the id of the last request that a worker has done.
     pub fn last_done(&self) -> Option<i64> {
         Some(self.summary.as_ref()?.outcome.as_ref()?.request_id)
@@ -120,16 +120,16 @@ impl ForwardProgress {
 /// A change of a forward job.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum ForwardCommand {
+pub enum BridgeCommand {
     /// Creates a job.
     Create {
         /// The new job.
-        job: Box<ForwardJob>,
+        job: Box<BridgeJob>,
     },
     /// Gives a job the options that the settings define. Creates the job if there is none.
     Define {
         /// The job. An existing one stays paused, and a forward job keeps a seek that waits. If the target, or both topics of a pull job, are the same, it also keeps its creation time, its progress and its request.
-        job: Box<ForwardJob>,
+        job: Box<BridgeJob>,
     },
     /// Pauses or resumes a job.
     SetPaused {
@@ -152,7 +152,7 @@ pub enum ForwardCommand {
         /// The time at which the job was created.
         created_ms: i64,
         /// The new progress.
-        progress: ForwardProgress,
+        progress: BridgeProgress,
     },
     /// Deletes a job.
     Remove {
@@ -161,7 +161,7 @@ pub enum ForwardCommand {
     },
 }
 
-impl fmt::Display for ForwardCommand {
+impl fmt::Display for BridgeCommand {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Create { job } => write!(f, "create {:?}", job.id),
@@ -178,9 +178,9 @@ impl fmt::Display for ForwardCommand {
     }
 }
 
-impl ForwardCommand {
+impl BridgeCommand {
     /// Applies the change. As for all metadata, this must be deterministic.
-    pub(super) fn apply(self, jobs: &mut BTreeMap<String, Arc<ForwardJob>>) -> Outcome {
+    pub(super) fn apply(self, jobs: &mut BTreeMap<String, Arc<BridgeJob>>) -> Outcome {
         match self {
             Self::Create { job } => {
                 if jobs.contains_key(&job.id) {
@@ -251,8 +251,8 @@ impl ForwardCommand {
 mod tests {
     use super::*;
 
-    fn job(to: &str, created_ms: i64) -> Box<ForwardJob> {
-        Box::new(ForwardJob {
+    fn job(to: &str, created_ms: i64) -> Box<BridgeJob> {
+        Box::new(BridgeJob {
             id: "j".into(),
             options: ForwardOptions {
                 bootstrap_servers: to.into(),
@@ -262,7 +262,7 @@ mod tests {
             node: 1,
             created_ms,
             is_paused: false,
-            progress: ForwardProgress::default(),
+            progress: BridgeProgress::default(),
             request: None,
         })
     }
@@ -272,9 +272,9 @@ mod tests {
         for (action, is_kept) in [(JobAction::Seek(5), true), (JobAction::Redrive, false)] {
             let (mut jobs, request) = (BTreeMap::new(), JobRequest { id: 1, action });
             let id = "j".into();
-            ForwardCommand::Create { job: job("a:1", 1) }.apply(&mut jobs);
-            ForwardCommand::Request { id, request }.apply(&mut jobs);
-            ForwardCommand::Define { job: job("b:1", 2) }.apply(&mut jobs);
+            BridgeCommand::Create { job: job("a:1", 1) }.apply(&mut jobs);
+            BridgeCommand::Request { id, request }.apply(&mut jobs);
+            BridgeCommand::Define { job: job("b:1", 2) }.apply(&mut jobs);
             assert_eq!(jobs["j"].request, is_kept.then_some(request));
         }
     }
@@ -282,32 +282,32 @@ mod tests {
     #[test]
     fn a_job_keeps_its_progress_when_the_settings_define_it_anew() {
         let mut jobs = BTreeMap::new();
-        let create = ForwardCommand::Create { job: job("a:1", 1) };
+        let create = BridgeCommand::Create { job: job("a:1", 1) };
         assert_eq!(create.clone().apply(&mut jobs), Outcome::Done);
         assert_eq!(create.apply(&mut jobs), Outcome::JobExists);
-        let advance = |created_ms| ForwardCommand::Advance {
+        let advance = |created_ms| BridgeCommand::Advance {
             id: "j".into(),
             created_ms,
-            progress: ForwardProgress {
+            progress: BridgeProgress {
                 records: 5,
-                ..ForwardProgress::default()
+                ..BridgeProgress::default()
             },
         };
         assert_eq!(advance(2).apply(&mut jobs), Outcome::NoSuchJob);
         assert_eq!(advance(1).apply(&mut jobs), Outcome::Done);
-        let pause = ForwardCommand::SetPaused {
+        let pause = BridgeCommand::SetPaused {
             id: "j".into(),
             is_paused: true,
         };
         assert_eq!(pause.clone().apply(&mut jobs), Outcome::Done);
         for (to, expected) in [("a:1", (5, 1)), ("b:1", (0, 9))] {
-            let define = ForwardCommand::Define { job: job(to, 9) };
+            let define = BridgeCommand::Define { job: job(to, 9) };
             assert_eq!(define.apply(&mut jobs), Outcome::Done);
             let job = &jobs["j"];
             assert_eq!((job.progress.records, job.created_ms), expected);
             assert!(job.is_paused);
         }
-        let remove = ForwardCommand::Remove { id: "j".into() };
+        let remove = BridgeCommand::Remove { id: "j".into() };
         assert_eq!(remove.clone().apply(&mut jobs), Outcome::Done);
         assert_eq!(remove.apply(&mut jobs), Outcome::NoSuchJob);
         assert_eq!(pause.apply(&mut jobs), Outcome::NoSuchJob);

@@ -6,7 +6,7 @@ use std::{
 };
 
 use common::units::{LeaderEpoch, Offset, PartitionKey, TopicId};
-use metadata::{ForwardJob, ForwardProgress, JobSummary};
+use metadata::{BridgeJob, BridgeProgress, JobSummary};
 use partition::Partition;
 use proto::admin::v1::PullStatus;
 use tokio::time::Instant;
@@ -75,7 +75,7 @@ pub struct PartitionReport {
 #[derive(Clone, Debug)]
 pub(super) struct Live {
     created_ms: i64,
-    pub(super) progress: ForwardProgress,
+    pub(super) progress: BridgeProgress,
     pub(super) problem: String,
     pub(super) pull: Option<PullStatus>,
     pub(super) partition_problems: PartitionProblems,
@@ -93,7 +93,7 @@ pub(super) struct Live {
 
 impl Live {
     /// Returns the state of a job whose worker has not reported.
-    pub(super) fn new(job: &ForwardJob) -> Self {
+    pub(super) fn new(job: &BridgeJob) -> Self {
         Self {
             created_ms: job.created_ms,
             progress: job.progress.clone(),
@@ -110,7 +110,7 @@ impl Live {
     }
 
     /// Returns the state of a job among those of all jobs. Replaces that of an earlier job with the same id.
-    pub(super) fn of<'a>(all: &'a mut HashMap<String, Self>, job: &ForwardJob) -> &'a mut Self {
+    pub(super) fn of<'a>(all: &'a mut HashMap<String, Self>, job: &BridgeJob) -> &'a mut Self {
         let live = all.entry(job.id.clone()).or_insert_with(|| Self::new(job));
         if !live.is_of(job) {
             *live = Self::new(job);
@@ -119,7 +119,7 @@ impl Live {
     }
 
     /// Returns whether this belongs to the job, and not to an earlier one with the same id.
-    pub(super) fn is_of(&self, job: &ForwardJob) -> bool {
+    pub(super) fn is_of(&self, job: &BridgeJob) -> bool {
         self.created_ms == job.created_ms
     }
 
@@ -217,7 +217,7 @@ impl Live {
 }
 
 /// Returns the first offset of a log that is not forwarded. After an unclean election, new records can have offsets that the job has passed.
-pub(super) fn next_in(progress: &ForwardProgress, partition: &Partition) -> Offset {
+pub(super) fn next_in(progress: &BridgeProgress, partition: &Partition) -> Offset {
     let next = progress.next_of(partition.key).unwrap_or(Offset(0));
     let epoch = progress.leader_epoch_of(partition.key).map(LeaderEpoch);
     let ended = epoch.filter(|epoch| *epoch < partition.leader_epoch());
@@ -234,7 +234,7 @@ fn common_end(epoch: LeaderEpoch, (found, end): (LeaderEpoch, Offset)) -> Option
 }
 
 /// Moves the progress in a partition back to the end of its log, if the log has lost forwarded records. New records get their offsets.
-pub(super) fn truncate(progress: &mut ForwardProgress, key: PartitionKey, end: Offset) {
+pub(super) fn truncate(progress: &mut BridgeProgress, key: PartitionKey, end: Offset) {
     let topic = progress.next.get_mut(&key.topic);
     if let Some(next) = topic.and_then(|topic| topic.get_mut(&key.index)) {
         *next = end.0.min(*next);
@@ -242,7 +242,7 @@ pub(super) fn truncate(progress: &mut ForwardProgress, key: PartitionKey, end: O
 }
 
 /// Adds the records of a worker, which counts them since its own start.
-fn count(progress: &mut ForwardProgress, report: &Report) {
+fn count(progress: &mut BridgeProgress, report: &Report) {
     if progress.worker != report.worker.id {
         progress.worker.clone_from(&report.worker.id);
         progress.records_before = progress.records;
@@ -284,7 +284,7 @@ mod tests {
     #[test]
     fn the_progress_is_not_beyond_the_end_of_a_log() {
         let topic = TopicId::default();
-        let mut progress = ForwardProgress::default();
+        let mut progress = BridgeProgress::default();
         progress.next.insert(topic, [(0, 60), (1, 5)].into());
         let next = [0, 1, 2].map(|index| {
             let key = PartitionKey { topic, index };
@@ -302,15 +302,15 @@ mod tests {
         assert_eq!(common(-1, -1), None);
     }
 
-    fn job() -> ForwardJob {
-        ForwardJob {
+    fn job() -> BridgeJob {
+        BridgeJob {
             id: "j".into(),
             options: ForwardOptions::default(),
             in_settings: false,
             node: 1,
             created_ms: 1,
             is_paused: false,
-            progress: ForwardProgress::default(),
+            progress: BridgeProgress::default(),
             request: None,
         }
     }

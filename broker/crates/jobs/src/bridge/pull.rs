@@ -3,24 +3,24 @@
 use std::sync::Arc;
 
 use common::units::PartitionKey;
-use metadata::{Command, ForwardCommand, Outcome, PullState, Topic};
+use metadata::{BridgeCommand, Command, Outcome, PullState, Topic};
 use partition::Slot;
 use peers::level::Level;
 use proto::admin::v1::SavePullStateRequest;
 use settings::{ForwardOptions, PullOptions};
 
-use super::{ForwardError, ForwardJobs};
+use super::{BridgeError, BridgeJobs};
 
 /// The most states, with those of stopped jobs.
 const STATES_MAX: usize = 200;
 
-impl ForwardJobs {
+impl BridgeJobs {
     /// Returns the options of a request as they are stored. Unless the user has decided, a new pull job waits for its inbox, and an existing one stays
     /// as it is.
     pub(super) fn with_defaults(&self, id: &str, mut options: ForwardOptions) -> ForwardOptions {
         if let Some(pull) = &mut options.pull {
             let image = self.metadata.image();
-            let known = (image.forward_jobs.get(id)).and_then(|job| job.options.pull.as_ref());
+            let known = (image.bridge_jobs.get(id)).and_then(|job| job.options.pull.as_ref());
             let default = known.map_or(image.has_level(Level::INBOX_WAITS), PullOptions::waits);
             pull.waits_for_inbox = pull.waits_for_inbox.unwrap_or(default).then_some(true);
         }
@@ -28,7 +28,7 @@ impl ForwardJobs {
     }
 
     /// Returns the topic of a pull job.
-    pub fn pulled_topic(&self, id: &str) -> Result<Option<Arc<Topic>>, ForwardError> {
+    pub fn pulled_topic(&self, id: &str) -> Result<Option<Arc<Topic>>, BridgeError> {
         let (job, image) = (self.job(id)?, self.metadata.image());
         Ok((job.options.pull.as_ref()).and_then(|pull| image.topics.get(&pull.topic).cloned()))
     }
@@ -38,7 +38,7 @@ impl ForwardJobs {
         &self,
         id: &str,
         of_worker: &PullOptions,
-    ) -> Result<Arc<PullState>, ForwardError> {
+    ) -> Result<Arc<PullState>, BridgeError> {
         let key = of_worker.state_key();
         if self
             .job(id)?
@@ -47,7 +47,7 @@ impl ForwardJobs {
             .as_ref()
             .is_none_or(|own| own.state_key() != key)
         {
-            return Err(ForwardError::NotFound(id.to_owned()));
+            return Err(BridgeError::NotFound(id.to_owned()));
         }
         Ok(self
             .metadata
@@ -64,22 +64,22 @@ impl ForwardJobs {
         &self,
         of_worker: &PullOptions,
         request: SavePullStateRequest,
-    ) -> Result<(), ForwardError> {
+    ) -> Result<(), BridgeError> {
         let (id, version) = (request.job_id.as_str(), request.version);
         let image = self.metadata.image();
-        let of_job = (image.forward_jobs.get(id)).and_then(|job| job.options.pull.as_ref());
+        let of_job = (image.bridge_jobs.get(id)).and_then(|job| job.options.pull.as_ref());
         // The last save of a worker whose job has just changed is accepted: it says how many partitions the inbox has.
         if of_job.is_some_and(PullOptions::waits)
             && !of_worker.waits()
             && request.inbox_partitions.is_none()
         {
-            return Err(ForwardError::Conflict(format!(
+            return Err(BridgeError::Conflict(format!(
                 "the deliveries of the job {id} wait for its inbox, which needs a worker of release 0.4.0 or later; upgrade this chronosctl, or repeat pull start with --replace --wait-for-inbox=false"
             )));
         }
         if of_job.is_some_and(|pull| pull.after_ms.is_some()) && request.inbox_partitions.is_none()
         {
-            return Err(ForwardError::Conflict(format!(
+            return Err(BridgeError::Conflict(format!(
                 "the job {id} delays its records, which needs a worker of release 0.4.0 or later; upgrade this chronosctl"
             )));
         }
@@ -87,11 +87,11 @@ impl ForwardJobs {
             && self.pull_state(id, of_worker)?.version == 0
             && image.pull_states.len() >= STATES_MAX
         {
-            return Err(ForwardError::Conflict(format!(
+            return Err(BridgeError::Conflict(format!(
                 "the cluster has the progress of {STATES_MAX} pull jobs; delete the topics of stopped ones"
             )));
         }
-        if let Some(job) = image.forward_jobs.get(id)
+        if let Some(job) = image.bridge_jobs.get(id)
             && job.options.pull.as_ref() == Some(of_worker)
             && job.options.bootstrap_servers == request.bootstrap_servers
             && job.options.client_settings == request.client_settings
@@ -104,7 +104,7 @@ impl ForwardJobs {
             if let Ok(known) = self.job(&back) {
                 job.progress = self.live(&known).progress;
             }
-            self.propose(&back, ForwardCommand::Define { job }).await?;
+            self.propose(&back, BridgeCommand::Define { job }).await?;
         }
         if !self.registry.is_member() {
             // No leader epoch would show the worker that a power loss has shortened these logs.
@@ -128,7 +128,7 @@ impl ForwardJobs {
                     .all(|slot| matches!(slot, Slot::Online(partition) if partition.log().sync()))
             });
             if !synced.await.unwrap_or(false) {
-                return Err(ForwardError::Unsynced);
+                return Err(BridgeError::Unsynced);
             }
         }
         let state = PullState {
@@ -147,7 +147,7 @@ impl ForwardJobs {
         id: &str,
         accepts_duplicates: bool,
         skips_lost: bool,
-    ) -> Result<(), ForwardError> {
+    ) -> Result<(), BridgeError> {
         let options = self.job(id)?.options.pull.clone().unwrap_or_default();
         let mut state = Arc::unwrap_or_clone(self.pull_state(id, &options)?);
         state.version += 1;
@@ -160,7 +160,7 @@ impl ForwardJobs {
         &self,
         options: &PullOptions,
         state: PullState,
-    ) -> Result<(), ForwardError> {
+    ) -> Result<(), BridgeError> {
         match self
             .metadata
             .propose(Command::SavePullState {
@@ -170,7 +170,7 @@ impl ForwardJobs {
             .await?
         {
             Outcome::Done => Ok(()),
-            _ => Err(ForwardError::StateChanged),
+            _ => Err(BridgeError::StateChanged),
         }
     }
 
@@ -178,7 +178,7 @@ impl ForwardJobs {
     pub fn pull_job_behind(&self) -> Option<String> {
         let image = self.metadata.image();
         let mut jobs = image
-            .forward_jobs
+            .bridge_jobs
             .values()
             .filter(|job| job.options.pull.is_some() && !(job.is_paused && self.is_drill()));
         let behind = jobs.find(|job| {

@@ -1,13 +1,13 @@
 //! Stores the requests of operators. A worker finds its request in the response to a report, and has the outcome in a later report.
 
-use metadata::{ForwardCommand, JobAction, JobRequest};
+use metadata::{BridgeCommand, JobAction, JobRequest};
 use peers::level::Level;
 
-use super::{ForwardError, ForwardJobs};
+use super::{BridgeError, BridgeJobs};
 
-impl ForwardJobs {
+impl BridgeJobs {
     /// Replaces the request of a job. Returns the id of the new one.
-    pub async fn request(&self, id: &str, action: JobAction) -> Result<i64, ForwardError> {
+    pub async fn request(&self, id: &str, action: JobAction) -> Result<i64, BridgeError> {
         self.require_requests("a seek or redrive")?;
         let job = self.job(id)?;
         let progress = self.live(&job).progress;
@@ -17,7 +17,7 @@ impl ForwardJobs {
             && !is_seek(action)
             && !progress.has_done(last)
         {
-            return Err(ForwardError::Conflict(format!(
+            return Err(BridgeError::Conflict(format!(
                 "the job {id} has not done its seek yet; see chronosctl {} status",
                 job.options.direction()
             )));
@@ -28,7 +28,7 @@ impl ForwardJobs {
             id: self.clock.wall().0.max(after_last),
             action,
         };
-        let command = ForwardCommand::Request {
+        let command = BridgeCommand::Request {
             id: id.to_owned(),
             request,
         };
@@ -37,12 +37,12 @@ impl ForwardJobs {
     }
 
     /// Fails if the level of the cluster does not allow a feature that has come with requests.
-    pub(super) fn require_requests(&self, feature: &str) -> Result<(), ForwardError> {
+    pub(super) fn require_requests(&self, feature: &str) -> Result<(), BridgeError> {
         let image = self.metadata.image();
         if !image.has_members() {
             return Ok(());
         }
         let allowed = (image.level).require(Level::JOB_REQUESTS, format_args!("{feature}"));
-        allowed.map_err(|error| ForwardError::Conflict(error.to_string()))
+        allowed.map_err(|error| BridgeError::Conflict(error.to_string()))
     }
 }

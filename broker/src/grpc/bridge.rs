@@ -1,4 +1,4 @@
-//! `ForwardService` and `PullService`: checks requests. [`jobs::forward`] manages the jobs.
+//! `ForwardService` and `PullService`: checks requests. [`jobs::bridge`] manages the jobs.
 
 mod messages;
 
@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use common::units::{PartitionKey, TimestampMs};
 use data_plane::Broker;
-use jobs::forward::ForwardError;
+use jobs::bridge::BridgeError;
 use metadata::{JobAction, MetadataError};
 use partition::Slot;
 use proto::admin::v1 as pb;
@@ -31,7 +31,7 @@ impl Service {
     }
 
     async fn job(&self, id: String) -> Result<Option<pb::ForwardJob>, Status> {
-        let jobs = self.broker.forward_jobs.clone();
+        let jobs = self.broker.bridge_jobs.clone();
         let job = run_blocking(move || jobs.get(&id)).await?;
         Ok(Some(to_proto(&job.map_err(|error| to_status(&error))?)))
     }
@@ -42,13 +42,13 @@ impl Service {
         id: String,
         action: JobAction,
     ) -> Result<(Option<pb::ForwardJob>, i64), Status> {
-        let requested = self.broker.forward_jobs.request(&id, action).await;
+        let requested = self.broker.bridge_jobs.request(&id, action).await;
         let request_id = requested.map_err(|error| to_status(&error))?;
         Ok((self.job(id).await?, request_id))
     }
 
     async fn set_paused(&self, id: String, paused: bool) -> Result<Option<pb::ForwardJob>, Status> {
-        let set = self.broker.forward_jobs.set_paused(&id, paused).await;
+        let set = self.broker.bridge_jobs.set_paused(&id, paused).await;
         set.map_err(|error| to_status(&error))?;
         self.job(id).await
     }
@@ -92,7 +92,7 @@ impl pb::forward_service_server::ForwardService for Service {
         ));
         let created = self
             .broker
-            .forward_jobs
+            .bridge_jobs
             .create(&job_id, options, replace)
             .await;
         created.map_err(|error| to_status(&error))?;
@@ -113,7 +113,7 @@ impl pb::forward_service_server::ForwardService for Service {
         request: Request<pb::ListForwardJobsRequest>,
     ) -> Result<Response<pb::ListForwardJobsResponse>, Status> {
         let request = request.into_inner();
-        let jobs = self.broker.forward_jobs.clone();
+        let jobs = self.broker.bridge_jobs.clone();
         let jobs = run_blocking(move || jobs.list()).await?;
         let (jobs, next_page_token) = pages::page(
             jobs.iter()
@@ -149,7 +149,7 @@ impl pb::forward_service_server::ForwardService for Service {
         if accept_duplicates || skip_lost {
             let allowed = self
                 .broker
-                .forward_jobs
+                .bridge_jobs
                 .let_pull_continue(&job_id, accept_duplicates, skip_lost)
                 .await;
             allowed.map_err(|error| to_status(&error))?;
@@ -197,7 +197,7 @@ impl pb::forward_service_server::ForwardService for Service {
         request: Request<pb::DeleteForwardJobRequest>,
     ) -> Result<Response<pb::DeleteForwardJobResponse>, Status> {
         let id = request.into_inner().job_id;
-        let removed = self.broker.forward_jobs.remove(&id).await;
+        let removed = self.broker.bridge_jobs.remove(&id).await;
         removed.map_err(|error| to_status(&error))?;
         Ok(Response::new(pb::DeleteForwardJobResponse {}))
     }
@@ -208,7 +208,7 @@ impl pb::forward_service_server::ForwardService for Service {
     ) -> Result<Response<pb::ReportForwardProgressResponse>, Status> {
         let request = request.into_inner();
         let id = request.job_id.clone();
-        let reported = self.broker.forward_jobs.report(&id, report(request)?);
+        let reported = self.broker.bridge_jobs.report(&id, report(request)?);
         reported.map_err(|error| to_status(&error))?;
         let job = self.job(id).await?;
         Ok(Response::new(pb::ReportForwardProgressResponse { job }))
@@ -222,7 +222,7 @@ impl pb::pull_service_server::PullService for Service {
     ) -> Result<Response<pb::GetPullStateResponse>, Status> {
         let pb::GetPullStateRequest { job_id, options } = request.into_inner();
         let options = read_pull(options.unwrap_or_default());
-        let state = self.broker.forward_jobs.pull_state(&job_id, &options);
+        let state = self.broker.bridge_jobs.pull_state(&job_id, &options);
         let state = state.map_err(|error| to_status(&error))?;
         let aliases = Arc::clone(&self.broker.config.get().schedule_header_aliases);
         let names = aliases.iter().map(|alias| alias.name.clone()).collect();
@@ -236,7 +236,7 @@ impl pb::pull_service_server::PullService for Service {
                 .broker
                 .metadata
                 .image()
-                .forward_jobs
+                .bridge_jobs
                 .contains_key(&options.back_id()),
         }))
     }
@@ -249,7 +249,7 @@ impl pb::pull_service_server::PullService for Service {
         let options = read_pull(request.options.clone().unwrap_or_default());
         let saved = self
             .broker
-            .forward_jobs
+            .bridge_jobs
             .save_pull_state(&options, request)
             .await;
         saved.map_err(|error| to_status(&error))?;
@@ -262,7 +262,7 @@ impl pb::pull_service_server::PullService for Service {
     ) -> Result<Response<pb::ReportInboxReadResponse>, Status> {
         let (broker, request) = (&self.broker, request.into_inner());
         let created_ms = proto::time::millis(request.job_create_time.as_ref());
-        let topic = broker.forward_jobs.pulled_topic(&request.job_id);
+        let topic = broker.bridge_jobs.pulled_topic(&request.job_id);
         let topic = topic.map_err(|error| to_status(&error))?;
         for read in &request.partitions {
             let key = topic.as_ref().map(|topic| PartitionKey {
@@ -287,22 +287,20 @@ impl pb::pull_service_server::PullService for Service {
     }
 }
 
-fn to_status(error: &ForwardError) -> Status {
+fn to_status(error: &BridgeError) -> Status {
     let message = error.to_string();
     match error {
-        ForwardError::Exists(_) => status(Code::AlreadyExists, "JOB_EXISTS", message),
-        ForwardError::NotFound(_) => status(Code::NotFound, "JOB_NOT_FOUND", message),
-        ForwardError::TooMany => status(Code::ResourceExhausted, "TOO_MANY_JOBS", message),
-        ForwardError::Conflict(_) => status(Code::FailedPrecondition, "JOB_CONFLICT", message),
-        ForwardError::StateChanged => status(Code::Aborted, "STATE_CHANGED", message),
-        ForwardError::InSettings(..) => {
-            status(Code::FailedPrecondition, "JOB_IN_SETTINGS", message)
-        }
-        ForwardError::Replaced(_) => status(Code::FailedPrecondition, "WORKER_REPLACED", message),
-        ForwardError::Metadata(MetadataError::StorageFull) => {
+        BridgeError::Exists(_) => status(Code::AlreadyExists, "JOB_EXISTS", message),
+        BridgeError::NotFound(_) => status(Code::NotFound, "JOB_NOT_FOUND", message),
+        BridgeError::TooMany => status(Code::ResourceExhausted, "TOO_MANY_JOBS", message),
+        BridgeError::Conflict(_) => status(Code::FailedPrecondition, "JOB_CONFLICT", message),
+        BridgeError::StateChanged => status(Code::Aborted, "STATE_CHANGED", message),
+        BridgeError::InSettings(..) => status(Code::FailedPrecondition, "JOB_IN_SETTINGS", message),
+        BridgeError::Replaced(_) => status(Code::FailedPrecondition, "WORKER_REPLACED", message),
+        BridgeError::Metadata(MetadataError::StorageFull) => {
             errors::unavailable("STORAGE", message)
         }
-        ForwardError::Unsynced | ForwardError::Metadata(_) => {
+        BridgeError::Unsynced | BridgeError::Metadata(_) => {
             status(Code::Internal, "STORAGE", message)
         }
     }

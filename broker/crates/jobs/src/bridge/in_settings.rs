@@ -7,13 +7,13 @@ use std::time::Duration;
 
 use common::topic_patterns::matches_any;
 use futures::future::join_all;
-use metadata::{ForwardCommand, ForwardJob, Image};
+use metadata::{BridgeCommand, BridgeJob, Image};
 use serde::Deserialize;
 use settings::ForwardOptions;
 use tokio::time::timeout;
 use tracing::{error, info, warn};
 
-use super::ForwardJobs;
+use super::BridgeJobs;
 
 /// The interval at which the settings are compared. Clients can change settings, too, and nothing reports that.
 const INTERVAL: Duration = Duration::from_secs(2);
@@ -25,7 +25,7 @@ struct DefinedJob {
     pull_job: Option<String>,
 }
 
-impl ForwardJobs {
+impl BridgeJobs {
     /// Makes the jobs of a direction in the metadata match the settings. Never returns.
     pub(super) async fn follow_settings(&self, direction: &str) {
         let mut reloads = self.config.reloads();
@@ -56,15 +56,15 @@ impl ForwardJobs {
         direction: &str,
         defined: Option<&(String, ForwardOptions)>,
         is_new: bool,
-    ) -> Vec<ForwardCommand> {
+    ) -> Vec<BridgeCommand> {
         let (image, own_id) = (self.metadata.image(), self.registry.node_id());
-        let is_own = |job: &ForwardJob| {
+        let is_own = |job: &BridgeJob| {
             job.node == own_id
                 || (!image.brokers.contains_key(&job.node) && self.runs_workers())
                 || !image.has_members()
         };
         let mut changes = Vec::new();
-        for job in image.forward_jobs.values() {
+        for job in image.bridge_jobs.values() {
             if job.options.direction() == direction
                 && job.in_settings
                 && is_own(job)
@@ -81,7 +81,7 @@ impl ForwardJobs {
                 }
                 return changes;
             }
-            let known = image.forward_jobs.get(&id);
+            let known = image.bridge_jobs.get(&id);
             let is_dropped = |topic: &String| !matches_any(&options.topics, topic);
             if known
                 .is_some_and(|job| !job.in_settings && job.options.topics.iter().any(is_dropped))
@@ -99,14 +99,14 @@ impl ForwardJobs {
                 !job.in_settings || (job.options != options && (is_new || is_own(job)))
             }) {
                 let job = Box::new(self.new_job(&id, options, true));
-                changes.push(ForwardCommand::Define { job });
+                changes.push(BridgeCommand::Define { job });
             }
         }
         changes
     }
 
     /// Passes a job to another node that defines it, or removes it. Returns `None` while a node does not answer.
-    async fn give_up(&self, job: &ForwardJob, image: &Image) -> Option<ForwardCommand> {
+    async fn give_up(&self, job: &BridgeJob, image: &Image) -> Option<BridgeCommand> {
         let others = image.brokers.keys().copied();
         let others: Vec<i32> = others
             .filter(|id| image.has_members() && *id != self.registry.node_id())
@@ -127,11 +127,11 @@ impl ForwardJobs {
             })
         });
         if let Some((node, _)) = heir {
-            let job = Box::new(ForwardJob {
+            let job = Box::new(BridgeJob {
                 node: *node,
                 ..job.clone()
             });
-            return Some(ForwardCommand::Define { job });
+            return Some(BridgeCommand::Define { job });
         }
         reports.iter().all(Result::is_ok).then(|| {
             info!(
@@ -139,7 +139,7 @@ impl ForwardJobs {
                 "no node has this {} job in its settings any more; removing it",
                 job.options.direction()
             );
-            ForwardCommand::Remove { id: job.id.clone() }
+            BridgeCommand::Remove { id: job.id.clone() }
         })
     }
 }

@@ -12,17 +12,17 @@ use crate::{
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-pub(super) type Client = ForwardServiceClient<Channel>;
+pub(crate) type Client = ForwardServiceClient<Channel>;
 
 /// The kind of a job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Direction {
+pub(crate) enum Direction {
     Forward,
     Pull,
 }
 
 impl Direction {
-    pub(super) const fn command(self) -> &'static str {
+    pub(crate) const fn command(self) -> &'static str {
         match self {
             Self::Forward => "forward",
             Self::Pull => "pull",
@@ -30,7 +30,7 @@ impl Direction {
     }
 
     /// Fails if a job is of the other kind.
-    pub(super) fn check(self, job: pb::ForwardJob) -> anyhow::Result<pb::ForwardJob> {
+    pub(crate) fn check(self, job: pb::ForwardJob) -> anyhow::Result<pb::ForwardJob> {
         let own = if pull_options(&job).is_some() {
             Self::Pull
         } else {
@@ -46,13 +46,13 @@ impl Direction {
     }
 }
 
-pub(super) async fn client(admin: &Endpoint) -> anyhow::Result<Client> {
+pub(crate) async fn client(admin: &Endpoint) -> anyhow::Result<Client> {
     let channel = grpc::connect(admin, Some(TIMEOUT)).await?;
     Ok(Client::new(channel))
 }
 
 /// Asks the node for a job.
-pub(super) async fn get(client: &mut Client, job: &str) -> anyhow::Result<pb::ForwardJob> {
+pub(crate) async fn get(client: &mut Client, job: &str) -> anyhow::Result<pb::ForwardJob> {
     let request = pb::GetForwardJobRequest { job_id: job.into() };
     let answer = client.get_forward_job(request).await;
     Ok(answer

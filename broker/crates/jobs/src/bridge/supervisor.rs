@@ -10,7 +10,7 @@ use std::{
 
 use common::Retry;
 use futures::future::BoxFuture;
-use metadata::ForwardJob;
+use metadata::BridgeJob;
 use settings::{Config, ForwardOptions, join_address};
 use storage::data_dir::DataDir;
 use tokio::{
@@ -21,7 +21,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::{error, warn};
 
 use super::{
-    ForwardJobs,
+    BridgeJobs,
     process::{WorkerCommand, chronosctl_path},
     progress::Live,
 };
@@ -88,7 +88,7 @@ struct Supervised {
 }
 
 impl Supervised {
-    fn is_for(&self, job: &ForwardJob) -> bool {
+    fn is_for(&self, job: &BridgeJob) -> bool {
         self.created_ms == job.created_ms && self.options == job.options
     }
 }
@@ -105,7 +105,7 @@ fn reachable(mut address: SocketAddr) -> String {
     address.to_string()
 }
 
-impl ForwardJobs {
+impl BridgeJobs {
     /// Runs the workers of all jobs until the node stops.
     pub fn run(self, node: NodeAddresses, stopped: CancellationToken) -> BoxFuture<'static, ()> {
         Box::pin(async move {
@@ -125,14 +125,14 @@ impl ForwardJobs {
         let mut running: HashMap<String, Supervised> = HashMap::new();
         let mut is_owner = false;
         loop {
-            let jobs = images.borrow_and_update().forward_jobs.clone();
+            let jobs = images.borrow_and_update().bridge_jobs.clone();
             if !is_owner {
                 // Another node may have saved a later progress since.
                 self.live.lock().retain(|_, live| live.is_recent());
             }
             is_owner = self.runs_workers();
             // Only its worker can count how far a paused pull job is behind.
-            let should_run = |job: &ForwardJob| {
+            let should_run = |job: &BridgeJob| {
                 is_owner
                     && !job.options.external_worker
                     && (!job.is_paused || job.options.pull.is_some() && !self.is_drill())
@@ -198,7 +198,7 @@ impl ForwardJobs {
     /// Runs the worker of a job, again and again, until `stop` is cancelled. Returns the id of the job.
     async fn supervise(
         self,
-        job: Arc<ForwardJob>,
+        job: Arc<BridgeJob>,
         node: NodeAddresses,
         stop: CancellationToken,
     ) -> String {
@@ -243,7 +243,7 @@ impl ForwardJobs {
         }
     }
 
-    fn end_worker(&self, job: &ForwardJob, failure: Option<String>) {
+    fn end_worker(&self, job: &BridgeJob, failure: Option<String>) {
         let mut all = self.live.lock();
         let live = all.entry(job.id.clone()).or_insert_with(|| Live::new(job));
         if live.is_of(job) {

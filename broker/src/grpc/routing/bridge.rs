@@ -67,7 +67,7 @@ impl Cluster {
     }
 
     /// Lets the controller respond, and adds what the other leaders know.
-    pub(super) async fn forward_jobs<A: WithJobs>(&self, call: &Call) -> http::Response<Body> {
+    pub(super) async fn bridge_jobs<A: WithJobs>(&self, call: &Call) -> http::Response<Body> {
         let Some(request) = call.decode::<A::Request>() else {
             return self.respond_here(call).await;
         };
@@ -202,7 +202,7 @@ impl Cluster {
         let report = call
             .decode::<pb::ReportInboxReadRequest>()
             .unwrap_or_default();
-        if let Ok(Some(topic)) = self.nodes.broker.forward_jobs.pulled_topic(&report.job_id) {
+        if let Ok(Some(topic)) = self.nodes.broker.bridge_jobs.pulled_topic(&report.job_id) {
             let leader = |read: &pb::InboxRead| {
                 topic
                     .partitions

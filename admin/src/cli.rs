@@ -2,6 +2,10 @@
 
 use std::ffi::OsString;
 
+use admin_client::{
+    contexts::Node,
+    target::{Named, Target},
+};
 use clap::{
     ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand,
     builder::StyledStr,
@@ -11,15 +15,11 @@ use clap::{
 use output::Format;
 use security::client_settings::without_secret;
 
-use crate::{
-    commands::{
-        AclCommand, BackupCommand, BenchCommand, ClockCommand, ClusterCommand, ConfigCommand,
-        ConsumeArgs, ContextCommand, DebugCommand, DedupCommand, DlqCommand, ForwardCommand,
-        GroupCommand, KubernetesCommand, ProduceArgs, PullCommand, QuotaCommand, ReplayCommand,
-        RpcArgs, ScheduleCommand, TopArgs, TopicCommand, TxnCommand, UserCommand, WorkArgs,
-    },
-    contexts::Node,
-    target::{Named, Target},
+use crate::commands::{
+    AclCommand, BackupCommand, BenchCommand, ClockCommand, ClusterCommand, ConfigCommand,
+    ConsumeArgs, ContextCommand, DebugCommand, DedupCommand, DlqCommand, ForwardCommand,
+    GroupCommand, KubernetesCommand, ProduceArgs, PullCommand, QuotaCommand, ReplayCommand,
+    RpcArgs, ScheduleCommand, TopArgs, TopicCommand, TxnCommand, UserCommand, WorkArgs,
 };
 
 /// The heading of the options that all commands have. The help of a command shows them behind its own options.

@@ -2,25 +2,9 @@
 //!
 //! *Architecture Invariant*: nothing here reads a data folder. `chronosctl wal` runs the `chronosdb` binary, which owns the file formats.
 
-pub mod address;
-mod batch;
 pub mod cli;
-pub mod command_config;
 pub mod commands;
-pub mod contexts;
-pub mod endpoint;
-pub mod forward;
-pub mod grpc;
-pub mod job;
-pub mod kafka;
-mod key_value;
-mod producer;
-mod pull;
-pub mod record_headers;
 mod stop_requests;
-pub mod target;
-pub mod time;
-pub mod wire;
 
 use std::process::ExitCode;
 

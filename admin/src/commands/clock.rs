@@ -2,6 +2,7 @@
 
 use std::process::ExitCode;
 
+use admin_client::{endpoint::Endpoint, grpc};
 use anyhow::Context;
 use clap::Subcommand;
 use output::{
@@ -10,8 +11,6 @@ use output::{
 };
 use proto::admin::v1::{self as pb, maintenance_service_client::MaintenanceServiceClient};
 use serde::Serialize;
-
-use crate::{endpoint::Endpoint, grpc};
 
 /// A command about the clock.
 #[derive(Clone, Copy, Debug, Subcommand)]

@@ -2,12 +2,11 @@
 
 use std::{process::ExitCode, time::Duration};
 
+use admin_client::{endpoint::Endpoint, grpc};
 use clap::Subcommand;
 use output::Format;
 use proto::admin::v1::{self as pb, maintenance_service_client::MaintenanceServiceClient};
 use serde::Serialize;
-
-use crate::{endpoint::Endpoint, grpc};
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 

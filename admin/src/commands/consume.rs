@@ -2,6 +2,11 @@
 
 use std::{collections::BTreeSet, process::ExitCode, time::Duration};
 
+use admin_client::{
+    endpoint::Endpoint,
+    kafka::{self, Reader, TIMEOUT},
+    record_headers,
+};
 use anyhow::{Context, bail, ensure};
 use clap::Args;
 use output::{Format, record::Content};
@@ -15,11 +20,6 @@ use rdkafka::{
 use serde::Serialize;
 
 use super::record_content::{ContentFilter, REGISTRY, check_complete, decoded_key, decoded_value};
-use crate::{
-    endpoint::Endpoint,
-    kafka::{self, Reader, TIMEOUT},
-    record_headers,
-};
 
 /// How long one poll waits for new records with `--follow`.
 const TURN: Duration = Duration::from_millis(500);

@@ -2,16 +2,15 @@
 
 use std::{path::PathBuf, process::ExitCode};
 
-use anyhow::bail;
-use clap::Subcommand;
-use output::Format;
-use serde::Serialize;
-
-use crate::{
+use admin_client::{
     address::{self, ADMIN_PORT, KAFKA_PORT},
     command_config::CommandConfig,
     contexts::{self, Contexts, Node},
 };
+use anyhow::bail;
+use clap::Subcommand;
+use output::Format;
+use serde::Serialize;
 
 /// A command about contexts.
 #[derive(Debug, Subcommand)]

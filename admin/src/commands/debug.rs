@@ -8,17 +8,16 @@ use std::{
     time::Duration,
 };
 
+use admin_client::{
+    endpoint::Endpoint,
+    grpc::{self, Channel},
+    time::{millis, span},
+};
 use anyhow::{Context, ensure};
 use clap::{Args, Subcommand};
 use output::Format;
 use proto::admin::v1::{self as pb, maintenance_service_client::MaintenanceServiceClient};
 use serde::Serialize;
-
-use crate::{
-    endpoint::Endpoint,
-    grpc::{self, Channel},
-    time::{millis, span},
-};
 
 const TIMEOUT: Duration = Duration::from_mins(5);
 

@@ -2,6 +2,11 @@
 
 use std::{process::ExitCode, time::Duration};
 
+use admin_client::{
+    endpoint::Endpoint,
+    grpc::{self, Channel},
+    time::{duration_ms, millis, spoken},
+};
 use bytes::Bytes;
 use clap::{Args, Subcommand};
 use output::Format;
@@ -9,12 +14,6 @@ use proto::admin::v1::{
     self as pb, dedup_service_client::DedupServiceClient, topic_service_client::TopicServiceClient,
 };
 use serde::Serialize;
-
-use crate::{
-    endpoint::Endpoint,
-    grpc::{self, Channel},
-    time::{duration_ms, millis, spoken},
-};
 
 const TIMEOUT: Duration = Duration::from_mins(1);
 

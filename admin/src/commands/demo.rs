@@ -2,13 +2,7 @@
 
 use std::{process::ExitCode, time::Duration};
 
-use anyhow::Context;
-use common::effect::Effect;
-use output::Format;
-use rdkafka::{Message, Offset, error::KafkaError};
-use serde::Serialize;
-
-use crate::{
+use admin_client::{
     batch::{Header, Record},
     endpoint::Endpoint,
     kafka,
@@ -16,6 +10,11 @@ use crate::{
     record_headers::{DELIVER_AT, DUE_AT},
     time,
 };
+use anyhow::Context;
+use common::effect::Effect;
+use output::Format;
+use rdkafka::{Message, Offset, error::KafkaError};
+use serde::Serialize;
 
 const DELAY_MS: i64 = 5_000;
 /// The demo fails if the record is later than this.
@@ -85,7 +84,7 @@ pub(super) async fn run(
             Some(Err(error)) => return Err(kafka::read_failed(topic, error)),
         };
         let arrived_ms = time::now_ms();
-        let due_ms = crate::record_headers::of(&message).and_then(|mut headers| {
+        let due_ms = admin_client::record_headers::of(&message).and_then(|mut headers| {
             let (_, due_at) = headers.find(|(name, _)| *name == DUE_AT.as_bytes())?;
             std::str::from_utf8(due_at?).ok()?.parse().ok()
         });

@@ -2,7 +2,6 @@
 
 mod acl;
 mod backup;
-mod bench;
 mod bridge;
 mod clock;
 mod cluster;
@@ -42,12 +41,8 @@ mod work;
 use std::process::ExitCode;
 
 pub use acl::{AclArgs, AclCommand, Selection as AclSelection};
+use admin_client::kafka;
 pub use backup::BackupCommand;
-pub use bench::{
-    BenchCommand, BenchCommitArgs, Common as BenchCommon, ConsumeArgs as BenchConsumeArgs, E2eArgs,
-    GroupsCommand, GroupsSubject, HeldArgs, JoinArgs, JoinProtocol, Payload,
-    ProduceArgs as BenchProduceArgs, ReadyArgs, ReplayArgs as BenchReplayArgs, TxnArgs,
-};
 pub use clock::ClockCommand;
 pub use cluster::ClusterCommand;
 pub use config::ConfigCommand;
@@ -59,6 +54,11 @@ pub use dlq::{DlqCommand, Position as DlqPosition, RedriveArgs};
 pub use forward::{ForwardCommand, RunArgs as ForwardRunArgs, StartArgs as ForwardStartArgs};
 pub use group::{GroupCommand, RecordsArgs, SeekArgs, SetupArgs, Target as SeekTarget};
 pub use kubernetes::KubernetesCommand;
+pub use load_generator::{
+    BenchCommand, BenchCommitArgs, Common as BenchCommon, ConsumeArgs as BenchConsumeArgs, E2eArgs,
+    GroupsCommand, GroupsSubject, HeldArgs, JoinArgs, JoinProtocol, Payload,
+    ProduceArgs as BenchProduceArgs, ReadyArgs, ReplayArgs as BenchReplayArgs, TxnArgs,
+};
 use output::confirm;
 pub use produce::ProduceArgs;
 pub use pull::{PullCommand, StartArgs as PullStartArgs};
@@ -76,10 +76,7 @@ pub use txn::{AbortArgs, TxnCommand};
 pub use user::UserCommand;
 pub use work::WorkArgs;
 
-use crate::{
-    cli::{Cli, Command},
-    kafka,
-};
+use crate::cli::{Cli, Command};
 
 /// Returns whether a command may print without an end, and has no result besides its output. It ends when its reader leaves.
 const fn is_only_printing(command: &Command) -> bool {
@@ -137,7 +134,7 @@ pub async fn run(cli: Cli) -> anyhow::Result<ExitCode> {
             format,
             &args,
         ),
-        Command::Bench(command) => bench::run(target, format, command).await,
+        Command::Bench(command) => load_generator::run(target, format, command).await,
         Command::Group(command) => group::run(target, format, command).await,
         Command::Dlq(command) => dlq::run(target, format, command).await,
         Command::Txn(command) => txn::run(&target.bootstrap().await?, format, command).await,

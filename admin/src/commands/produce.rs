@@ -12,6 +12,16 @@ use std::{
     thread,
 };
 
+use admin_client::{
+    batch::Record,
+    endpoint::Endpoint,
+    producer::{Ack, NotAcked, Producer},
+    record_headers::{
+        CANCEL, DELIVER_AFTER, DELIVER_AT, DELIVER_BY, DELIVER_SPREAD, MESSAGE_ID, REPEAT,
+        SCHEDULE_KEY,
+    },
+    time::{delay, fixed, now_ms},
+};
 use anyhow::{Context, ensure};
 use clap::{
     Args,
@@ -23,16 +33,6 @@ use tokio::sync::mpsc;
 use uuid::Uuid;
 
 use super::schedule::Repeat;
-use crate::{
-    batch::Record,
-    endpoint::Endpoint,
-    producer::{Ack, NotAcked, Producer},
-    record_headers::{
-        CANCEL, DELIVER_AFTER, DELIVER_AT, DELIVER_BY, DELIVER_SPREAD, MESSAGE_ID, REPEAT,
-        SCHEDULE_KEY,
-    },
-    time::{delay, fixed, now_ms},
-};
 
 pub(super) const PARTITIONER: &str = "chronos.schedule.partitioner";
 /// The most bytes and lines of the input that are sent together. The broker stores them with one sync.

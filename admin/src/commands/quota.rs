@@ -2,6 +2,11 @@
 
 use std::{collections::BTreeMap, net::IpAddr, process::ExitCode};
 
+use admin_client::{
+    endpoint::Endpoint,
+    key_value::{key_value, refuse_repeated},
+    wire::{self, Cluster, Code, Connection},
+};
 use anyhow::{Context, ensure};
 use clap::{Args, Subcommand, builder::NonEmptyStringValueParser};
 use kafka_protocol::messages::{
@@ -16,11 +21,6 @@ use security::{
 use serde::Serialize;
 
 use super::confirm;
-use crate::{
-    endpoint::Endpoint,
-    key_value::{key_value, refuse_repeated},
-    wire::{self, Cluster, Code, Connection},
-};
 
 /// A command about quotas.
 #[derive(Debug, Subcommand)]

@@ -2,6 +2,7 @@
 
 use std::{io::Read, process::ExitCode};
 
+use admin_client::{endpoint::Endpoint, grpc};
 use anyhow::{Context, bail};
 use clap::Args;
 use output::Format;
@@ -18,8 +19,6 @@ use tonic::{
     codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder},
     codegen::http::uri::PathAndQuery,
 };
-
-use crate::{endpoint::Endpoint, grpc};
 
 /// The options of `chronosctl rpc`.
 #[derive(Debug, Args)]

@@ -1,10 +1,9 @@
 //! Reads the settings of a topic or a group, over Kafka's protocol.
 
+use admin_client::wire::{self, Cluster, Code};
 use anyhow::Context;
 use security::acl::{Operation, Resource};
 use serde::Serialize;
-
-use crate::wire::{self, Cluster, Code};
 
 /// The setting that allows groups to write dead letters to a topic.
 pub(super) const DEAD_LETTER_ENABLE: &str = "errors.deadletterqueue.group.enable";

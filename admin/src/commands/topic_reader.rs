@@ -6,16 +6,16 @@ use std::{
     ops::Range,
 };
 
-use anyhow::{Context, anyhow, bail, ensure};
-use output::escape;
-use rdkafka::{Message, Offset, error::KafkaError, message::BorrowedMessage};
-
-use crate::{
-    commands::consume::is_passing,
+use admin_client::{
     endpoint::Endpoint,
     kafka::{self, Reader, TIMEOUT},
     wire::{Cluster, EARLIEST, LATEST},
 };
+use anyhow::{Context, anyhow, bail, ensure};
+use output::escape;
+use rdkafka::{Message, Offset, error::KafkaError, message::BorrowedMessage};
+
+use crate::commands::consume::is_passing;
 
 /// Returns the offsets of each partition that is not empty. Fails if a partition is offline.
 pub(super) async fn ranges(

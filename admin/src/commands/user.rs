@@ -6,6 +6,10 @@ use std::{
     process::ExitCode,
 };
 
+use admin_client::{
+    endpoint::Endpoint,
+    wire::{self, Cluster, Code, Connection},
+};
 use anyhow::{Context, anyhow, ensure};
 use clap::{Subcommand, builder::NonEmptyStringValueParser};
 use kafka_protocol::messages::{
@@ -20,10 +24,6 @@ use security::{
 use serde::Serialize;
 
 use super::outcome::{Outcome, report};
-use crate::{
-    endpoint::Endpoint,
-    wire::{self, Cluster, Code, Connection},
-};
 
 /// A command about users.
 #[derive(Debug, Subcommand)]

@@ -2,11 +2,10 @@
 
 use std::{process::ExitCode, time::Duration};
 
+use admin_client::{endpoint::Endpoint, grpc};
 use output::Format;
 use proto::admin::v1::{self as pb, maintenance_service_client::MaintenanceServiceClient};
 use serde::Serialize;
-
-use crate::{endpoint::Endpoint, grpc};
 
 const TIMEOUT: Duration = Duration::from_secs(5);
 

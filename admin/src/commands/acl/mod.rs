@@ -4,6 +4,10 @@ mod args;
 
 use std::{collections::BTreeSet, process::ExitCode};
 
+use admin_client::{
+    endpoint::Endpoint,
+    wire::{self, Cluster, Code, Connection},
+};
 use anyhow::ensure;
 use kafka_protocol::messages::{
     CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest, create_acls_request::AclCreation,
@@ -15,10 +19,6 @@ use serde::Serialize;
 
 pub use self::args::{AclArgs, AclCommand, Selection};
 use super::confirm;
-use crate::{
-    endpoint::Endpoint,
-    wire::{self, Cluster, Code, Connection},
-};
 
 /// The code that matches each resource type, pattern, operation and permission in a filter.
 const ANY: i8 = 1;

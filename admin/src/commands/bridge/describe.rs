@@ -2,11 +2,10 @@
 
 use std::slice;
 
+use admin_client::time::{duration_ms, spoken};
 use output::Format;
 use proto::admin::v1 as pb;
 use serde::Serialize;
-
-use crate::time::{duration_ms, spoken};
 
 /// The columns of a table.
 #[derive(Serialize)]

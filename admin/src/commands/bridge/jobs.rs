@@ -2,6 +2,7 @@
 
 use std::process::ExitCode;
 
+use admin_client::grpc;
 use anyhow::bail;
 use output::{Format, confirm};
 use proto::admin::v1 as pb;
@@ -10,7 +11,6 @@ use super::{
     describe::{self, pull_options},
     service::{Client, Direction, get},
 };
-use crate::grpc;
 
 /// The name of a job that was given none.
 pub(crate) const DEFAULT: &str = "default";

@@ -2,6 +2,11 @@
 
 use std::{process::ExitCode, time::Duration};
 
+use admin_client::{
+    grpc,
+    time::{When, now_ms},
+    wire::{EARLIEST, LATEST},
+};
 use anyhow::bail;
 use clap::Args;
 use output::Format;
@@ -14,12 +19,7 @@ use super::{
     describe, jobs,
     service::{Client, Direction, get},
 };
-use crate::{
-    commands::group::UPGRADE_ADVICE,
-    grpc,
-    time::{When, now_ms},
-    wire::{EARLIEST, LATEST},
-};
+use crate::commands::group::UPGRADE_ADVICE;
 
 const POLL_EVERY: Duration = Duration::from_millis(200);
 /// The command ends when the job has had a problem, or the node has not answered, for so long.

@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use proto::admin::v1::{self as pb, forward_service_client::ForwardServiceClient};
-
-use super::describe::pull_options;
-use crate::{
+use admin_client::{
     endpoint::Endpoint,
     grpc::{self, Channel},
 };
+use proto::admin::v1::{self as pb, forward_service_client::ForwardServiceClient};
+
+use super::describe::pull_options;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 

@@ -2,17 +2,14 @@
 
 use std::{process::ExitCode, sync::Arc};
 
+use admin_client::{endpoint::Endpoint, target::Target};
 use anyhow::bail;
 use proto::admin::v1 as pb;
 use tokio::{runtime::Handle, task};
+use workers::job::{Control, End, Reporter, Status};
 
 use super::service::{Direction, client, get};
-use crate::{
-    endpoint::Endpoint,
-    job::{Control, End, Reporter, Status},
-    stop_requests::StopRequests,
-    target::Target,
-};
+use crate::stop_requests::StopRequests;
 
 /// Moves records until a stop is requested. It gets a thread of its own.
 pub(crate) type Work = Box<dyn FnOnce(&Control, &Handle) -> anyhow::Result<()> + Send>;

@@ -2,9 +2,8 @@
 
 use std::time::Duration;
 
+use admin_client::grpc::Channel;
 use proto::admin::v1::cluster_service_client::ClusterServiceClient;
-
-use crate::grpc::Channel;
 
 pub(super) const TIMEOUT: Duration = Duration::from_secs(10);
 

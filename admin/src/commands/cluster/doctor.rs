@@ -2,13 +2,7 @@
 
 use std::{collections::BTreeMap, net::IpAddr, process::ExitCode};
 
-use kafka_protocol::error::ResponseError as Kafka;
-use output::Format;
-use proto::admin::v1::{self as pb, cluster_service_client::ClusterServiceClient};
-use serde::Serialize;
-
-use super::client::TIMEOUT;
-use crate::{
+use admin_client::{
     address::{self, ADMIN_PORT},
     command_config::Api,
     endpoint::Endpoint,
@@ -16,6 +10,12 @@ use crate::{
     target::Target,
     wire::{self, Cluster, Connection},
 };
+use kafka_protocol::error::ResponseError as Kafka;
+use output::Format;
+use proto::admin::v1::{self as pb, cluster_service_client::ClusterServiceClient};
+use serde::Serialize;
+
+use super::client::TIMEOUT;
 
 const ADMIN_API: &str = "admin API";
 

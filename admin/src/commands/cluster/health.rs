@@ -2,12 +2,12 @@
 
 use std::process::ExitCode;
 
+use admin_client::grpc;
 use output::Format;
 use proto::admin::v1 as pb;
 use serde::Serialize;
 
 use super::client::Client;
-use crate::grpc;
 
 /// The reason with which a node refuses calls while it waits for the other nodes.
 const STARTING: &str = "NODE_STARTING";

@@ -1,11 +1,11 @@
 //! `chronosctl cluster leaders`, and what other commands say about leaders.
 
+use admin_client::grpc::{self, Channel};
 use output::Format;
 use proto::admin::v1 as pb;
 use serde::Serialize;
 
 use super::client::Client;
-use crate::grpc::{self, Channel};
 
 const PAGE: i32 = 1_000;
 

@@ -15,16 +15,15 @@ mod upgrade;
 
 use std::process::ExitCode;
 
+use admin_client::{grpc, target::Target, wire::TopicPartition};
 use anyhow::ensure;
 use clap::Subcommand;
 use output::Format;
 use proto::admin::v1::{self as pb, cluster_service_client::ClusterServiceClient};
 use serde::Serialize;
 
-use self::{client::TIMEOUT, replicas::MoveOptions};
-
 pub(super) use self::leaders::led_without_ids;
-use crate::{grpc, target::Target, wire::TopicPartition};
+use self::{client::TIMEOUT, replicas::MoveOptions};
 
 /// A command about the cluster.
 #[derive(Debug, Subcommand)]

@@ -1,5 +1,6 @@
 //! `chronosctl cluster moves|cancel-move`, and the plan that other commands show before they move replicas.
 
+use admin_client::{grpc, wire::TopicPartition};
 use anyhow::{bail, ensure};
 use output::{Format, SHOWN_MAX, size};
 use proto::admin::v1::{self as pb, plan_moves_request::Operation};
@@ -7,7 +8,6 @@ use serde::Serialize;
 use tonic::Code;
 
 use super::client::Client;
-use crate::{grpc, wire::TopicPartition};
 
 #[derive(Serialize)]
 struct MovingRow {

@@ -1,14 +1,14 @@
 //! `chronosctl cluster nodes|node`.
 
+use admin_client::{
+    address, grpc,
+    time::{duration_ms, spoken},
+};
 use output::Format;
 use proto::admin::v1 as pb;
 use serde::Serialize;
 
 use super::client::Client;
-use crate::{
-    address, grpc,
-    time::{duration_ms, spoken},
-};
 
 #[derive(Serialize)]
 struct NodeRow {

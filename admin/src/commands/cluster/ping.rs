@@ -2,6 +2,10 @@
 
 use std::{process::ExitCode, time::Duration};
 
+use admin_client::{
+    address::{self, HTTP_PORT},
+    target::Target,
+};
 use anyhow::{anyhow, ensure};
 use output::Format;
 use security::tls::{ClientTls, HandshakeError, Stream};
@@ -9,11 +13,6 @@ use serde::Serialize;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     time::timeout,
-};
-
-use crate::{
-    address::{self, HTTP_PORT},
-    target::Target,
 };
 
 const TIMEOUT: Duration = Duration::from_secs(4);

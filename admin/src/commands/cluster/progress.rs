@@ -6,13 +6,13 @@ use std::{
     time::Duration,
 };
 
+use admin_client::{grpc, wire::TopicPartition};
 use anyhow::{Context, ensure};
 use output::{Format, size, time::spoken};
 use proto::admin::v1 as pb;
 use tokio::time::Instant;
 
 use super::{client::Client, leaders, moves::ids};
-use crate::{grpc, wire::TopicPartition};
 
 /// The interval at which the progress is read.
 const POLL: Duration = Duration::from_millis(500);

@@ -1,5 +1,6 @@
 //! `chronosctl cluster replicate|move|rebalance|remove`: begins copies, and shows their progress.
 
+use admin_client::{grpc, wire::TopicPartition};
 use anyhow::ensure;
 use clap::Args;
 use output::{Format, confirm};
@@ -12,7 +13,6 @@ use super::{
     moves::{self, announce, dry_run, ids},
     progress::follow,
 };
-use crate::{grpc, wire::TopicPartition};
 
 /// The number of replicas that `replicate` gives a topic if there are enough nodes.
 const REPLICAS: usize = 3;

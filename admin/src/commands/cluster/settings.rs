@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use admin_client::grpc;
 use anyhow::ensure;
 use output::{Format, size};
 use proto::admin::v1 as pb;
@@ -9,7 +10,6 @@ use serde::Serialize;
 use tonic_types::StatusExt;
 
 use super::client::Client;
-use crate::grpc;
 
 #[derive(Serialize)]
 struct SettingsRow {

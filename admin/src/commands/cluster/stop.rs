@@ -2,12 +2,12 @@
 
 use std::process::ExitCode;
 
+use admin_client::grpc;
 use output::{Format, SHOWN_MAX, first_of};
 use proto::admin::v1 as pb;
 use serde::Serialize;
 
 use super::{client::Client, leaders};
-use crate::grpc;
 
 #[derive(Serialize)]
 struct StopRow {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use admin_client::grpc;
 use anyhow::{anyhow, ensure};
 use output::Format;
 use proto::admin::v1 as pb;
@@ -9,7 +10,6 @@ use serde::Serialize;
 use tonic::Code;
 
 use super::client::Client;
-use crate::grpc;
 
 #[derive(Serialize)]
 struct UpgradeRow {

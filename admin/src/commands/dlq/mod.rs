@@ -8,6 +8,7 @@ mod redrive;
 
 use std::process::ExitCode;
 
+use admin_client::{endpoint::Endpoint, grpc, kafka::TIMEOUT, record_headers, target::Target};
 use anyhow::Context;
 pub(super) use args::position;
 pub use args::{DlqCommand, Position, RedriveArgs};
@@ -16,7 +17,6 @@ use proto::admin::v1::{self as pb, group_service_client::GroupServiceClient};
 use rdkafka::message::BorrowedMessage;
 
 use super::topic_reader::{Isolation, TopicReader};
-use crate::{endpoint::Endpoint, grpc, kafka::TIMEOUT, record_headers, target::Target};
 
 /// Returns `None` if the record is not a dead letter.
 fn dead_letter(record: &BorrowedMessage<'_>) -> Option<DeadLetter> {

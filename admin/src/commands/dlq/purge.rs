@@ -2,6 +2,10 @@
 
 use std::{collections::BTreeSet, ops::Range};
 
+use admin_client::{
+    endpoint::Endpoint,
+    wire::{self, Cluster, Code, TopicPartition, timeout_ms},
+};
 use anyhow::{Context, ensure};
 use kafka_protocol::messages::{
     DeleteRecordsRequest,
@@ -12,15 +16,11 @@ use rdkafka::Message;
 use security::acl::{Operation, Resource};
 
 use super::{States, open_letters};
-use crate::{
-    commands::{
-        confirm,
-        settings::{self, DEAD_LETTER_ENABLE},
-        topic::{Trimmed, timeout_ms},
-        topic_reader::{self, TopicReader},
-    },
-    endpoint::Endpoint,
-    wire::{self, Cluster, Code, TopicPartition},
+use crate::commands::{
+    confirm,
+    settings::{self, DEAD_LETTER_ENABLE},
+    topic::Trimmed,
+    topic_reader::{self, TopicReader},
 };
 
 /// With `states`, deletes only the redriven dead letters before the first open one.

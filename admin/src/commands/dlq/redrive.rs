@@ -5,6 +5,10 @@ use std::{
     time::Duration,
 };
 
+use admin_client::{
+    endpoint::Endpoint,
+    grpc::{self, Channel},
+};
 use anyhow::ensure;
 use output::dead_letter::DeadLetter;
 use output::{Format, escape};
@@ -17,11 +21,7 @@ use super::{
     RedriveArgs, States, TopicReader, dead_letter, letter_at,
     pass::{Offsets, Pass, SharePartition, SourceRecord},
 };
-use crate::{
-    commands::group::UPGRADE_ADVICE,
-    endpoint::Endpoint,
-    grpc::{self, Channel},
-};
+use crate::commands::group::UPGRADE_ADVICE;
 
 const TIMEOUT: Duration = Duration::from_mins(1);
 /// How long a group may have too many parked records, before the other records are left out.

@@ -5,18 +5,16 @@ mod start;
 
 use std::process::ExitCode;
 
+use admin_client::target::Target;
 use clap::Subcommand;
 use output::Format;
 use proto::admin::v1 as pb;
 
 pub use self::{run::RunArgs, start::StartArgs};
-use crate::{
-    commands::bridge::{
-        jobs,
-        request::{RedriveArgs, SeekArgs},
-        service::{Direction, client},
-    },
-    target::Target,
+use crate::commands::bridge::{
+    jobs,
+    request::{self, RedriveArgs, SeekArgs},
+    service::{Direction, client},
 };
 
 /// A command about forwarding.

@@ -2,6 +2,14 @@
 
 use std::{future, path::PathBuf, process::ExitCode, sync::Arc};
 
+use admin_client::{
+    address::{self, KAFKA_PORT},
+    endpoint::Endpoint,
+    kafka,
+    key_value::key_value,
+    target::Target,
+    wire::Cluster,
+};
 use anyhow::{Context, bail, ensure};
 use clap::Args;
 use output::Format;
@@ -9,22 +17,18 @@ use proto::admin::v1 as pb;
 use security::client_settings::PARTITIONER;
 use serde::Serialize;
 use tokio::sync::watch;
+use workers::{
+    forward::{self, Guarantee, Job, Routing, Settings},
+    job::{Assignment, ClientSettings, Control},
+};
 
 use crate::{
-    address::{self, KAFKA_PORT},
     commands::bridge::{
         describe,
         service::Direction,
         worker::{self, Work},
     },
-    endpoint::Endpoint,
-    forward::{self, Guarantee, Job, Routing, Settings},
-    job::{Assignment, ClientSettings, Control},
-    kafka,
-    key_value::key_value,
     stop_requests::StopRequests,
-    target::Target,
-    wire::Cluster,
 };
 
 /// The options of `chronosctl forward run`.

@@ -1,26 +1,25 @@
 //! `chronosctl forward start`: creates a forward job, and waits for what its worker says.
 
-use std::{process::ExitCode, time::Duration};
+use std::process::ExitCode;
 
-use anyhow::Context;
-use clap::Args;
-use common::Retry;
-use output::Format;
-use proto::admin::v1 as pb;
-
-use crate::{
+use admin_client::{
     address::{self, KAFKA_PORT},
-    commands::bridge::{
-        describe,
-        first_report::{has_old_report, wait_while},
-        jobs,
-        service::{Client, client, get},
-    },
     endpoint::Endpoint,
-    forward, grpc,
-    job::ClientSettings,
+    grpc,
     key_value::key_value,
     time::millis,
+};
+use anyhow::Context;
+use clap::Args;
+use output::Format;
+use proto::admin::v1 as pb;
+use workers::{forward, job::ClientSettings};
+
+use crate::commands::bridge::{
+    describe,
+    first_report::{has_old_report, wait_while},
+    jobs,
+    service::{Client, client, get},
 };
 
 /// The options of `chronosctl forward start`.
@@ -182,7 +181,7 @@ mod tests {
         assert!(is_starting(&job));
         assert!(text(&job).starts_with("the worker of the job j has not reported"));
         job.worker = Some(pb::ForwardWorker::default());
-        job.create_time = Some(crate::time::timestamp(1));
+        job.create_time = Some(admin_client::time::timestamp(1));
         assert!(is_starting(&job));
         job.create_time = None;
         assert!(!is_starting(&job));

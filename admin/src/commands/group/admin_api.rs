@@ -2,6 +2,13 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
+use admin_client::{
+    grpc::{self, Channel},
+    kafka::TIMEOUT,
+    target::Target,
+    time::millis,
+    wire::TopicPartition,
+};
 use anyhow::ensure;
 use output::{Format, escape};
 use proto::admin::v1::{
@@ -12,13 +19,6 @@ use serde::Serialize;
 use tokio::time::timeout;
 
 use super::described::Group;
-use crate::{
-    grpc::{self, Channel},
-    kafka::TIMEOUT,
-    target::Target,
-    time::millis,
-    wire::TopicPartition,
-};
 
 /// How long a command waits for the admin API if it can do without. A firewall may drop the connections to its port.
 const OPTIONAL_TIMEOUT: Duration = Duration::from_secs(3);

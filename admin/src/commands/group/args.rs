@@ -1,12 +1,10 @@
 //! Defines the options of `chronosctl group`.
 
+use admin_client::time::When;
 use clap::{Args, Subcommand, builder::PossibleValuesParser};
 
 use super::{RecordsArgs, SetupArgs};
-use crate::{
-    commands::dlq::{Position, position},
-    time::When,
-};
+use crate::commands::dlq::{Position, position};
 
 /// Explains in `--help` how lag is computed.
 const LAG: &str = "Lag is the end offset of a partition, as returned by ListOffsets, minus the group's committed offset; never below 0. It counts \

@@ -2,6 +2,12 @@
 
 use std::process::ExitCode;
 
+use admin_client::{
+    grpc,
+    target::Target,
+    time::millis,
+    wire::{Cluster, TopicPartition},
+};
 use anyhow::ensure;
 use clap::{Args, builder::PossibleValuesParser};
 use output::{Format, escape};
@@ -9,13 +15,7 @@ use proto::admin::v1 as pb;
 use serde::Serialize;
 
 use super::{admin_api, described, setup, start_offsets};
-use crate::{
-    commands::dlq::Position,
-    grpc,
-    target::Target,
-    time::millis,
-    wire::{Cluster, TopicPartition},
-};
+use crate::commands::dlq::Position;
 
 /// The options of `chronosctl group records`.
 #[derive(Debug, Args)]

@@ -2,13 +2,11 @@
 
 use std::process::ExitCode;
 
+use admin_client::wire::{self, Cluster, Code, CoordinatorKind};
 use kafka_protocol::messages::{DeleteGroupsRequest, DeleteGroupsResponse};
 use output::Format;
 
-use crate::{
-    commands::outcome::{Outcome, report},
-    wire::{self, Cluster, Code, CoordinatorKind},
-};
+use crate::commands::outcome::{Outcome, report};
 
 /// Deletes the groups one by one. A failure does not stop the others, nor hide which groups are deleted.
 pub(super) async fn run(

@@ -5,6 +5,10 @@ use std::{
     process::ExitCode,
 };
 
+use admin_client::{
+    target::Target,
+    wire::{Cluster, TopicPartition},
+};
 use anyhow::Context;
 use output::Format;
 use serde::Serialize;
@@ -13,10 +17,6 @@ use super::{
     admin_api::{self, Progress},
     described::{self, Group, Member},
     lag, setup,
-};
-use crate::{
-    target::Target,
-    wire::{Cluster, TopicPartition},
 };
 
 /// The tables to show.

@@ -2,6 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use admin_client::wire::{
+    self, Cluster, Code, CoordinatorKind, TopicPartition, assigned_partitions,
+};
 use kafka_protocol::{
     error::ResponseError as Kafka,
     messages::{
@@ -11,9 +14,6 @@ use kafka_protocol::{
     },
     protocol::StrBytes,
 };
-
-use super::assignment;
-use crate::wire::{self, Cluster, Code, CoordinatorKind, TopicPartition};
 
 /// The number of groups in one request.
 const AT_ONCE: usize = 500;
@@ -82,7 +82,7 @@ impl Group {
             client: member.client_id.to_string(),
             host: host(&member.client_host),
             epoch: None,
-            assigned: assignment::places(&member.member_assignment),
+            assigned: assigned_partitions(&member.member_assignment),
         });
         Self {
             protocol: reported.protocol_type.to_string(),

@@ -5,9 +5,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use admin_client::wire::{self, Cluster, Code, CoordinatorKind, LATEST, TopicPartition};
 use kafka_protocol::messages::{OffsetFetchRequest, OffsetFetchResponse};
-
-use crate::wire::{self, Cluster, Code, CoordinatorKind, LATEST, TopicPartition};
 
 /// The last version of OffsetFetch with one group per request, which every broker supports.
 const OFFSET_FETCH_MAX: i16 = 7;

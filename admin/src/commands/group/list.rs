@@ -2,11 +2,11 @@
 
 use std::{collections::BTreeMap, process::ExitCode};
 
+use admin_client::{target::Target, wire::Cluster};
 use output::Format;
 use serde::Serialize;
 
 use super::{admin_api, described, lag};
-use crate::{target::Target, wire::Cluster};
 
 #[derive(Serialize)]
 struct Row {

@@ -3,7 +3,6 @@
 
 mod admin_api;
 mod args;
-mod assignment;
 mod control;
 mod delete;
 mod describe;
@@ -17,15 +16,12 @@ mod start_offsets;
 
 use std::process::ExitCode;
 
+use admin_client::{target, wire::Cluster};
 pub use args::{GroupCommand, SeekArgs, Target};
-pub(super) use assignment::places as assigned;
 pub use control::RecordsArgs;
+use output::Format;
 pub use setup::SetupArgs;
 pub(super) use setup::UPGRADE_ADVICE;
-
-use output::Format;
-
-use crate::{target, wire::Cluster};
 
 pub(super) async fn run(
     target: &target::Target,

@@ -2,16 +2,16 @@
 
 use std::collections::BTreeMap;
 
+use admin_client::{
+    grpc::{self, Channel},
+    wire::Cluster,
+};
 use anyhow::{Context, ensure};
 use output::escape;
 use proto::admin::v1::{self as pb, group_service_client::GroupServiceClient};
 use tonic::Code;
 
 use super::seek;
-use crate::{
-    grpc::{self, Channel},
-    wire::Cluster,
-};
 
 /// A group, and the offset of its first unfinished record in each partition that it has begun.
 #[derive(Clone, Debug, Default)]

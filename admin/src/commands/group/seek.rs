@@ -5,6 +5,10 @@ use std::{
     process::ExitCode,
 };
 
+use admin_client::{
+    target,
+    wire::{self, Cluster, Code, CoordinatorKind, EARLIEST, LATEST, TopicPartition},
+};
 use anyhow::{Context, bail, ensure};
 use kafka_protocol::{
     error::ResponseError as Kafka,
@@ -20,10 +24,6 @@ use super::{
     admin_api,
     args::{SeekArgs, Target},
     described, lag, setup, start_offsets,
-};
-use crate::{
-    target,
-    wire::{self, Cluster, Code, CoordinatorKind, EARLIEST, LATEST, TopicPartition},
 };
 
 /// The last version of OffsetCommit with topic names instead of ids.

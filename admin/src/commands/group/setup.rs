@@ -2,6 +2,11 @@
 
 use std::{process::ExitCode, time::Duration};
 
+use admin_client::{
+    key_value::{key_value, refuse_repeated},
+    time,
+    wire::{self, Cluster, Code, create_topic},
+};
 use anyhow::{Context, ensure};
 use clap::{Args, builder::NonEmptyStringValueParser};
 use jiff::{SignedDuration, Span, Timestamp, tz::TimeZone};
@@ -19,15 +24,7 @@ use super::{
     Target, described,
     seek::{self, Goal},
 };
-use crate::{
-    commands::{
-        settings::{self, SettingRow},
-        topic::create_topic,
-    },
-    key_value::{key_value, refuse_repeated},
-    time,
-    wire::{self, Cluster, Code},
-};
+use crate::commands::settings::{self, SettingRow};
 
 /// The advice in the error for a node that has no share groups.
 pub(in crate::commands) const UPGRADE_ADVICE: &str =

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 
+use admin_client::wire::{self, Cluster, Code, CoordinatorKind, TopicPartition};
 use kafka_protocol::messages::{
     AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse,
     DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse,
@@ -11,8 +12,6 @@ use kafka_protocol::messages::{
     describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup,
 };
 use security::acl::{Operation, Resource};
-
-use crate::wire::{self, Cluster, Code, CoordinatorKind, TopicPartition};
 
 /// Returns the offset of the first unfinished record in each partition that the group has begun.
 pub(super) async fn read(

@@ -5,6 +5,7 @@ mod rollout;
 
 use std::{process::ExitCode, time::Duration};
 
+use admin_client::{grpc, target::Target};
 use anyhow::{Context, bail, ensure};
 use clap::Subcommand;
 use proto::admin::v1::{self as pb, cluster_service_client::ClusterServiceClient};
@@ -13,7 +14,6 @@ use tokio::signal::unix::{SignalKind, signal};
 use ureq::http::Method;
 
 use self::rollout::{Pod, State, Step};
-use crate::{grpc, target::Target};
 
 const POLL_EVERY: Duration = Duration::from_secs(2);
 const CHECK_TIMEOUT: Duration = Duration::from_secs(20);

@@ -2,16 +2,16 @@
 
 use std::time::Duration;
 
+use admin_client::{
+    producer::Ack,
+    record_headers::{DELIVER_AFTER, DELIVER_AT, DELIVER_SPREAD, PREFIX, REPEAT},
+    time::{is_in_future, span},
+};
 use common::effect::Effect;
 use output::Format;
 use serde::Serialize;
 
 use super::ProduceArgs;
-use crate::{
-    producer::Ack,
-    record_headers::{DELIVER_AFTER, DELIVER_AT, DELIVER_SPREAD, PREFIX, REPEAT},
-    time::{is_in_future, span},
-};
 
 #[derive(Serialize)]
 struct Produced<'a> {

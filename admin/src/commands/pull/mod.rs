@@ -4,13 +4,18 @@ mod start;
 
 use std::{process::ExitCode, time::Duration};
 
+use admin_client::{
+    address::{self, KAFKA_PORT},
+    grpc, kafka,
+    target::Target,
+};
 use clap::Subcommand;
 use output::Format;
 use proto::admin::v1::{self as pb, cluster_service_client::ClusterServiceClient};
+use workers::{job::ClientSettings, pull};
 
 pub use self::start::StartArgs;
 use crate::{
-    address::{self, KAFKA_PORT},
     commands::bridge::{
         describe::{self, pull_options},
         first_report::wait_while,
@@ -19,11 +24,7 @@ use crate::{
         service::{Direction::Pull, client},
         worker::{self, Work},
     },
-    grpc,
-    job::ClientSettings,
-    kafka, pull,
     stop_requests::StopRequests,
-    target::Target,
 };
 
 /// How long the status waits for the health check.
@@ -185,7 +186,7 @@ fn text(job: &pb::ForwardJob) -> String {
     lines.extend((after_ms > 0).then(|| {
         format!(
             "records without a time of their own are held for {}",
-            crate::time::spoken(after_ms)
+            admin_client::time::spoken(after_ms)
         )
     }));
     lines.extend(back.then(|| format!("the forward job {topic}.back writes the records to the topic {}{topic} there when they are due", options.topic_prefix)));

@@ -2,14 +2,20 @@
 
 use std::time::Duration;
 
+use admin_client::{
+    address::{self, KAFKA_PORT},
+    grpc,
+    key_value::key_value,
+    time::span_ms,
+};
 use anyhow::{Context, bail};
 use clap::Args;
 use common::Retry;
 use proto::admin::v1 as pb;
 use tokio::time::Instant;
+use workers::{forward, job::ClientSettings};
 
 use crate::{
-    address::{self, KAFKA_PORT},
     commands::bridge::{
         describe::{self, pull_options},
         first_report::has_old_report,
@@ -17,11 +23,7 @@ use crate::{
         request::position,
         service::{Client, get},
     },
-    forward, grpc,
-    job::ClientSettings,
-    key_value::key_value,
     stop_requests::StopRequests,
-    time::span_ms,
 };
 
 /// How long a new job may take to start, and how long it may have a problem meanwhile.

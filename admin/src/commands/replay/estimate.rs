@@ -2,13 +2,13 @@
 
 use std::{process::ExitCode, time::Duration};
 
+use admin_client::{endpoint::Endpoint, grpc};
 use anyhow::ensure;
 use output::Format;
 use proto::admin::v1::{self as pb, replay_service_client::ReplayServiceClient};
 use serde::Serialize;
 
 use super::range::Range;
-use crate::{endpoint::Endpoint, grpc};
 
 const TIMEOUT: Duration = Duration::from_mins(1);
 

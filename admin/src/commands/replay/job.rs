@@ -6,6 +6,11 @@ use std::{
     time::Duration,
 };
 
+use admin_client::{
+    endpoint::Endpoint,
+    grpc::{self, Channel},
+    time::{self, When, duration_ms, millis, spoken},
+};
 use anyhow::bail;
 use clap::Args;
 use output::Format;
@@ -15,11 +20,6 @@ use serde::Serialize;
 use super::{
     ReplayCommand,
     range::{Range, header},
-};
-use crate::{
-    endpoint::Endpoint,
-    grpc::{self, Channel},
-    time::{self, When, duration_ms, millis, spoken},
 };
 
 const TIMEOUT: Duration = Duration::from_mins(1);

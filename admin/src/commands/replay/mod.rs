@@ -7,10 +7,9 @@ mod stream;
 
 use std::process::ExitCode;
 
+use admin_client::endpoint::Endpoint;
 use clap::Subcommand;
 use output::Format;
-
-use crate::endpoint::Endpoint;
 
 pub use self::{job::StartArgs, range::Range, stream::StreamArgs};
 

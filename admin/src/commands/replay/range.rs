@@ -2,10 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use admin_client::time::{self, When};
 use clap::Args;
 use proto::admin::v1 as pb;
-
-use crate::time::{self, When};
 
 /// The records of a topic that are replayed.
 #[derive(Debug, Args)]

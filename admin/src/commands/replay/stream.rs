@@ -2,6 +2,11 @@
 
 use std::{error::Error as _, process::ExitCode, time::Duration};
 
+use admin_client::{
+    endpoint::Endpoint,
+    grpc::{self, Channel},
+    time,
+};
 use anyhow::bail;
 use clap::Args;
 use output::{Format, record::Content};
@@ -12,12 +17,7 @@ use tonic::{Code, Status, Streaming};
 use tonic_types::StatusExt;
 
 use super::range::Range;
-use crate::{
-    commands::record_content::{decoded_key, decoded_value},
-    endpoint::Endpoint,
-    grpc::{self, Channel},
-    time,
-};
+use crate::commands::record_content::{decoded_key, decoded_value};
 
 /// The pause between two attempts to reach a node that does not answer.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);

@@ -2,15 +2,15 @@
 
 use std::{ffi::OsString, path::PathBuf, time::Duration};
 
+use admin_client::{
+    key_value::key_value,
+    time::{When, span},
+};
 use clap::{Args, Subcommand};
 
 use super::{
     RecordChoice, Repeat, apply::ApplyArgs, copy::CopyArgs, filter::Filter, import::ImportArgs,
     place::schedule_id,
-};
-use crate::{
-    key_value::key_value,
-    time::{When, span},
 };
 
 /// The options of a [`Filter`] that cannot be combined with ids. `--topic` and `--partition` can: they say which partition the ids belong to.

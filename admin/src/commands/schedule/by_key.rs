@@ -2,6 +2,10 @@
 
 use std::{os::unix::ffi::OsStringExt, process::ExitCode};
 
+use admin_client::{
+    grpc,
+    time::{duration_ms, millis, spoken, timestamp},
+};
 use anyhow::{Context, ensure};
 use common::effect::Effect;
 use output::Format;
@@ -14,10 +18,6 @@ use super::{
     args::{KeyChoice, Next, Upsert},
     get::{Full, warn_of_transaction},
     shown::{base64, relative, text},
-};
-use crate::{
-    grpc,
-    time::{duration_ms, millis, spoken, timestamp},
 };
 
 const HAS_ENDED: &str = "the schedule has ended: it has reached its --count or --until; to count anew, cancel it first, or set chronos.schedule.ended=forget for the topic";
@@ -138,7 +138,8 @@ pub(super) async fn upsert(
         Some(given) => Some(given.into_vec().into()),
         None => stored_record_key(&mut client, &key).await?,
     };
-    let has_id = (args.header.iter()).any(|(name, _)| name == crate::record_headers::MESSAGE_ID);
+    let has_id =
+        (args.header.iter()).any(|(name, _)| name == admin_client::record_headers::MESSAGE_ID);
     let headers = args.header.into_iter().map(|(key, value)| pb::Header {
         key,
         value: Some(value.into()),

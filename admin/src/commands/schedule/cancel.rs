@@ -6,6 +6,7 @@ use std::{
     process::ExitCode,
 };
 
+use admin_client::grpc::{self, Channel};
 use anyhow::{Context, bail};
 use output::Format;
 use proto::admin::v1 as pb;
@@ -17,10 +18,7 @@ use super::{
     progress::{INTERRUPTED, with_held_count},
     request_id::{new_request_id, undo_hint},
 };
-use crate::{
-    commands::list_file,
-    grpc::{self, Channel},
-};
+use crate::commands::list_file;
 
 /// The largest number of ids in one request.
 const IDS_AT_ONCE: usize = 10_000;

@@ -2,6 +2,11 @@
 
 use std::{collections::HashMap, process::ExitCode};
 
+use admin_client::{
+    grpc,
+    record_headers::{COPIED_ID, MESSAGE_ID},
+    time::millis,
+};
 use anyhow::{Context, bail, ensure};
 use clap::ValueEnum;
 use output::Format;
@@ -12,11 +17,6 @@ use serde::Serialize;
 use super::{
     client::Client, other_node::OtherNode, place::chosen_partitions, request_limits::Size,
     retry::call_retried,
-};
-use crate::{
-    grpc,
-    record_headers::{COPIED_ID, MESSAGE_ID},
-    time::millis,
 };
 
 /// The node keeps the cancels of so many pages in memory, so their removed records are taken from one listing of the source.

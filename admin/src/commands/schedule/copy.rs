@@ -2,6 +2,12 @@
 
 use std::{collections::HashSet, ffi::OsString, path::PathBuf, process::ExitCode};
 
+use admin_client::{
+    grpc,
+    target::Target,
+    time::{When, now_ms, timestamp},
+    wire::{Cluster, EARLIEST, TopicPartition},
+};
 use anyhow::{Context, ensure};
 use clap::{ArgGroup, Args, builder::NonEmptyStringValueParser};
 use output::Format;
@@ -18,13 +24,7 @@ use super::{
     progress::with_held_count,
     request_id::time_of_request,
 };
-use crate::{
-    commands::group::places::{self, GroupOffsets},
-    grpc,
-    target::Target,
-    time::{When, now_ms, timestamp},
-    wire::{Cluster, EARLIEST, TopicPartition},
-};
+use crate::commands::group::places::{self, GroupOffsets};
 
 /// The options of `chronosctl schedule copy`.
 #[derive(Debug, Args)]

@@ -8,6 +8,11 @@ use std::{
     process::ExitCode,
 };
 
+use admin_client::{
+    grpc::{self, Channel},
+    record_headers::SCHEDULE_KEY,
+    time::millis,
+};
 use anyhow::{Context, ensure};
 use output::timer_line::{TimerLine, last_header};
 use proto::admin::v1 as pb;
@@ -19,11 +24,6 @@ use super::{
     progress::Progress,
     retry::call_retried,
     spool::{Spool, Spooled},
-};
-use crate::{
-    grpc::{self, Channel},
-    record_headers::SCHEDULE_KEY,
-    time::millis,
 };
 
 /// So many bytes are printed at once.

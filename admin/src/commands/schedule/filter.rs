@@ -1,12 +1,11 @@
 //! The options that select held records.
 
-use clap::Args;
-use proto::admin::v1 as pb;
-
-use crate::{
+use admin_client::{
     key_value::key_value,
     time::{When, timestamp},
 };
+use clap::Args;
+use proto::admin::v1 as pb;
 
 /// The options that choose held records.
 #[derive(Debug, Args)]

@@ -2,6 +2,7 @@
 
 use std::process::ExitCode;
 
+use admin_client::{grpc, time::millis};
 use anyhow::Context;
 use output::Format;
 use proto::admin::v1 as pb;
@@ -11,7 +12,6 @@ use super::{
     Client,
     shown::{base64, decoded, headers_base64, relative, text},
 };
-use crate::{grpc, time::millis};
 
 #[derive(Serialize)]
 pub(super) struct Full {

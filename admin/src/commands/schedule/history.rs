@@ -2,6 +2,10 @@
 
 use std::{os::unix::ffi::OsStringExt, process::ExitCode};
 
+use admin_client::{
+    grpc::{self, Channel},
+    time::millis,
+};
 use anyhow::{Context, bail};
 use output::Format;
 use proto::{admin::v1 as pb, schedule_event};
@@ -12,10 +16,6 @@ use super::{
     Client, RecordChoice,
     args::KeyChoice,
     shown::{base64, text},
-};
-use crate::{
-    grpc::{self, Channel},
-    time::millis,
 };
 
 #[derive(Serialize)]

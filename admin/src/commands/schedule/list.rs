@@ -2,6 +2,11 @@
 
 use std::process::ExitCode;
 
+use admin_client::{
+    grpc::{self, Channel},
+    record_headers::{REPEAT, SCHEDULE_KEY},
+    time::millis,
+};
 use output::Format;
 use proto::admin::v1 as pb;
 use serde::Serialize;
@@ -12,12 +17,7 @@ use super::{
     search::{Listed, search},
     shown::{base64, decoded, relative, short, text},
 };
-use crate::{
-    commands::record_content::{ContentFilter, check_complete},
-    grpc::{self, Channel},
-    record_headers::{REPEAT, SCHEDULE_KEY},
-    time::millis,
-};
+use crate::commands::record_content::{ContentFilter, check_complete};
 
 /// The records that a page checks for a key or a header.
 const FILTERED_PAGE: usize = 1_000;

@@ -31,6 +31,7 @@ mod watch;
 
 use std::{process::ExitCode, time::Duration};
 
+use admin_client::{grpc, target::Target};
 use output::Format;
 
 use self::{args::KeyChoice, by_key::Change, cancel::Records, client::Client, place::RecordChoice};
@@ -40,7 +41,6 @@ pub(super) use self::{
     other_node::{OtherNode, WITHOUT_IDS},
     repeat::Repeat,
 };
-use crate::{grpc, target::Target};
 
 /// The longest time for a call.
 const TIMEOUT: Duration = Duration::from_mins(2);

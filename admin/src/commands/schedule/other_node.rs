@@ -5,19 +5,19 @@ use std::{
     path::PathBuf,
 };
 
-use bytes::Bytes;
-use proto::admin::v1::{
-    self as pb, dedup_service_client::DedupServiceClient, topic_service_client::TopicServiceClient,
-};
-
-use super::{client::Client, place, retry::call_retried};
-use crate::{
+use admin_client::{
     address::{self, ADMIN_PORT},
     contexts::Node,
     grpc,
     record_headers::{ID_LEN_MAX, MESSAGE_ID},
     target::{Named, Target},
 };
+use bytes::Bytes;
+use proto::admin::v1::{
+    self as pb, dedup_service_client::DedupServiceClient, topic_service_client::TopicServiceClient,
+};
+
+use super::{client::Client, place, retry::call_retried};
 
 /// With these values, a topic keeps no message ids, and so takes no copies of held records.
 pub(in crate::commands) const WITHOUT_IDS: [(&str, &str); 2] = [

@@ -1,11 +1,11 @@
 //! Finds the partition of a held record. Schedule ids are offsets, so the same id can exist in several partitions.
 
+use admin_client::grpc::{self, Channel};
 use anyhow::{bail, ensure};
 use proto::admin::v1::{self as pb, topic_service_client::TopicServiceClient};
 use tonic::Code;
 
 use super::Client;
-use crate::grpc::{self, Channel};
 
 /// The largest number of partitions that are searched for an id.
 const LOOKED_INTO_MAX: i32 = 256;

@@ -2,15 +2,14 @@
 
 use std::time::Duration;
 
-use clap::Args;
-use proto::admin::v1 as pb;
-
-use crate::{
+use admin_client::{
     record_headers::{
         REPEAT, REPEAT_COUNT, REPEAT_JITTER, REPEAT_MISSED, REPEAT_UNTIL, REPEAT_ZONE,
     },
     time::{When, span, timestamp},
 };
+use clap::Args;
+use proto::admin::v1 as pb;
 
 /// The options of a recurring schedule. The node checks them.
 #[derive(Debug, Args)]

@@ -1,6 +1,6 @@
 //! The ids by which an undo finds the cancels of a command.
 
-use crate::time::now_ms;
+use admin_client::time::now_ms;
 
 /// Returns an id for a request that cancels. It has the time, which shows whether retention may have removed the cancels.
 pub(super) fn new_request_id() -> String {

@@ -2,6 +2,10 @@
 
 use std::{os::unix::ffi::OsStringExt, process::ExitCode};
 
+use admin_client::{
+    grpc::{self, Channel},
+    time::{millis, timestamp},
+};
 use anyhow::bail;
 use bytes::Bytes;
 use output::Format;
@@ -13,10 +17,6 @@ use super::{
     args::{RecordOrKey, Reschedule},
     get::warn_of_transaction,
     shown::relative,
-};
-use crate::{
-    grpc::{self, Channel},
-    time::{millis, timestamp},
 };
 
 #[derive(Serialize)]

@@ -2,10 +2,9 @@
 
 use std::time::Duration;
 
+use admin_client::grpc;
 use tokio::time::{Instant, sleep};
 use tonic::{Code, Response, Status};
-
-use crate::grpc;
 
 const RETRY_FOR: Duration = Duration::from_secs(20);
 const RETRY_AFTER: Duration = Duration::from_millis(500);

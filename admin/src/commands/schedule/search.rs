@@ -1,14 +1,14 @@
 //! Searches the content of held records, one partition after the other.
 
+use admin_client::{
+    grpc::{self, Channel},
+    time::millis,
+};
 use anyhow::Context;
 use proto::admin::v1 as pb;
 
 use super::{Client, place, progress::Progress};
-use crate::{
-    commands::record_content::ContentFilter,
-    grpc::{self, Channel},
-    time::millis,
-};
+use crate::commands::record_content::ContentFilter;
 
 /// The first records that match, by due time.
 #[derive(Default)]

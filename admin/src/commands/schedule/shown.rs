@@ -1,12 +1,10 @@
 //! Formats times, keys and values of held records.
 
+use admin_client::time::{self, spoken};
 use output::{Format, record};
 use proto::admin::v1 as pb;
 
-use crate::{
-    commands::record_content,
-    time::{self, spoken},
-};
+use crate::commands::record_content;
 
 /// The largest number of characters of a value in a table.
 const COLUMN: usize = 32;

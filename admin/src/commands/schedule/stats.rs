@@ -2,15 +2,15 @@
 
 use std::{process::ExitCode, time::Duration};
 
+use admin_client::{
+    grpc,
+    time::{millis, spoken},
+};
 use output::Format;
 use proto::admin::v1 as pb;
 use serde::Serialize;
 
 use super::Client;
-use crate::{
-    grpc,
-    time::{millis, spoken},
-};
 
 /// The length of the longest bar in characters.
 const BAR: usize = 40;

@@ -2,13 +2,13 @@
 
 use std::{process::ExitCode, time::Duration};
 
+use admin_client::{grpc, time::millis};
 use output::Format;
 use proto::admin::v1 as pb;
 use serde::Serialize;
 use tonic::Streaming;
 
 use super::{Client, shown::relative};
-use crate::{grpc, time::millis};
 
 /// The pause between two attempts to reach a node that stopped.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);

@@ -7,32 +7,32 @@ use std::{fs, path::Path};
 const KEYS: &str = "
 admin/src/commands/acl/mod.rs: principal permission operation resource_type name pattern host
 admin/src/commands/backup.rs: url point_ms late problem generations earlier_generations
-admin/src/commands/bench/args.rs: topic_config set broker_pid
-admin/src/commands/bench/args.rs: ..common records seconds value_bytes batch_bytes linger_ms acks codec target_records_per_second header held_over_ms message_ids key_bytes keys payload producers sample_every
-admin/src/commands/bench/args.rs: ..common records
-admin/src/commands/bench/args.rs: ..common from to records merged batches streams
-admin/src/commands/bench/args.rs: ..common target_records_per_second seconds warmup_seconds value_bytes acks
-admin/src/commands/bench/args.rs: ..common records occurrences window_ms after_ms patience_ms value_bytes read_from?
-admin/src/commands/bench/consume.rs: ..subject ..rates first_record_ms ..cost
-admin/src/commands/bench/e2e.rs: ..subject ..rates sent errors first_error missing duplicates ..latency send_lag_p50_us send_lag_p99_us send_lag_max_us ..cost
-admin/src/commands/bench/groups/args.rs: topic partitions broker_pid
-admin/src/commands/bench/groups/args.rs: ..subject members rounds protocol heartbeat_ms
-admin/src/commands/bench/groups/args.rs: ..subject groups commits offsets connections in_flight
-admin/src/commands/bench/groups/args.rs: ..subject groups sample patience_seconds
-admin/src/commands/bench/groups/args.rs: ..subject transactions producers records over value_bytes
-admin/src/commands/bench/groups/commit.rs: bench ..args ..cost ..quantiles
-admin/src/commands/bench/groups/join.rs: bench ..args ..cost stable_ms ..quantiles
-admin/src/commands/bench/groups/ready.rs: bench ..args ready_ms offsets
-admin/src/commands/bench/groups/usage.rs: elapsed_seconds per_second client_cpu_seconds broker_cpu_seconds cpu_seconds_per_100k
-admin/src/commands/bench/held.rs: ..subject ..rates send_seconds errors first_error acked_after_due early max_early_us missing duplicates ..lateness waking_p99_us ..cost
-admin/src/commands/bench/numbers.rs: latency_samples mean_us p50_us p90_us p99_us p999_us max_us
-admin/src/commands/bench/produce.rs: ..subject ..rates errors first_error records_per_request ..latency ..cost
-admin/src/commands/bench/replay.rs: ..subject ..rates first_record_ms last_first_record_ms ..cost
-admin/src/commands/bench/report.rs: bench bootstrap topic partitions ..args
-admin/src/commands/bench/report.rs: elapsed_seconds records_total value_bytes_total records_per_second megabytes_per_second
-admin/src/commands/bench/report.rs: client_cpu_seconds broker_cpu_seconds broker_cpu_user_seconds broker_cpu_system_seconds cpu_seconds_per_gb cpu_seconds_per_million_records rss_start_bytes rss_peak_bytes rss_end_bytes
-admin/src/commands/bench/report.rs: measure value
-admin/src/commands/bench/txn.rs: bench ..args ..cost transaction commit waits
+admin/crates/load-generator/src/args.rs: topic_config set broker_pid
+admin/crates/load-generator/src/args.rs: ..common records seconds value_bytes batch_bytes linger_ms acks codec target_records_per_second header held_over_ms message_ids key_bytes keys payload producers sample_every
+admin/crates/load-generator/src/args.rs: ..common records
+admin/crates/load-generator/src/args.rs: ..common from to records merged batches streams
+admin/crates/load-generator/src/args.rs: ..common target_records_per_second seconds warmup_seconds value_bytes acks
+admin/crates/load-generator/src/args.rs: ..common records occurrences window_ms after_ms patience_ms value_bytes read_from?
+admin/crates/load-generator/src/consume.rs: ..subject ..rates first_record_ms ..cost
+admin/crates/load-generator/src/e2e.rs: ..subject ..rates sent errors first_error missing duplicates ..latency send_lag_p50_us send_lag_p99_us send_lag_max_us ..cost
+admin/crates/load-generator/src/groups/args.rs: topic partitions broker_pid
+admin/crates/load-generator/src/groups/args.rs: ..subject members rounds protocol heartbeat_ms
+admin/crates/load-generator/src/groups/args.rs: ..subject groups commits offsets connections in_flight
+admin/crates/load-generator/src/groups/args.rs: ..subject groups sample patience_seconds
+admin/crates/load-generator/src/groups/args.rs: ..subject transactions producers records over value_bytes
+admin/crates/load-generator/src/groups/commit.rs: bench ..args ..cost ..quantiles
+admin/crates/load-generator/src/groups/join.rs: bench ..args ..cost stable_ms ..quantiles
+admin/crates/load-generator/src/groups/ready.rs: bench ..args ready_ms offsets
+admin/crates/load-generator/src/groups/usage.rs: elapsed_seconds per_second client_cpu_seconds broker_cpu_seconds cpu_seconds_per_100k
+admin/crates/load-generator/src/held.rs: ..subject ..rates send_seconds errors first_error acked_after_due early max_early_us missing duplicates ..lateness waking_p99_us ..cost
+admin/crates/load-generator/src/numbers.rs: latency_samples mean_us p50_us p90_us p99_us p999_us max_us
+admin/crates/load-generator/src/produce.rs: ..subject ..rates errors first_error records_per_request ..latency ..cost
+admin/crates/load-generator/src/replay.rs: ..subject ..rates first_record_ms last_first_record_ms ..cost
+admin/crates/load-generator/src/report.rs: bench bootstrap topic partitions ..args
+admin/crates/load-generator/src/report.rs: elapsed_seconds records_total value_bytes_total records_per_second megabytes_per_second
+admin/crates/load-generator/src/report.rs: client_cpu_seconds broker_cpu_seconds broker_cpu_user_seconds broker_cpu_system_seconds cpu_seconds_per_gb cpu_seconds_per_million_records rss_start_bytes rss_peak_bytes rss_end_bytes
+admin/crates/load-generator/src/report.rs: measure value
+admin/crates/load-generator/src/txn.rs: bench ..args ..cost transaction commit waits
 admin/src/commands/clock.rs: now_ms ahead_ms
 admin/src/commands/cluster/doctor.rs: step node address ok needed problem setting
 admin/src/commands/cluster/health.rs: reason subject node message
@@ -112,18 +112,18 @@ admin/src/commands/txn/list.rs: transactional_id coordinator producer_id state
 admin/src/commands/txn/terminate.rs: transactional_id producer_id fenced
 admin/src/commands/user.rs: user mechanisms
 admin/src/commands/version.rs: program version commit rustc profile data_format kafka
-admin/src/pull/state.rs: cluster_id inbox_id topic_id job_created_ms start dead_letters goes_back drops_before drops_below delivers_before? partitions redriven_below? redriven_since? redrive? outcome?
-admin/src/pull/state.rs: mark sent_since earlier
-admin/src/pull/state.rs: next last own
-admin/src/pull/state.rs: offset epoch timestamp
-admin/src/job/progress.rs: next_offset topic_id leader_epoch? epoch_start? last_timestamp?
-admin/src/job/request.rs: request_id has_failed message
-admin/src/job/request.rs: request_id ends dead_letters sent superseded discarded open reason
-admin/src/forward/ledger.rs: version target is_ahead_of_target has_moved dead_letters open_dead_letters last_redriven redrive outcome
-admin/src/forward/ledger.rs: offset timestamp
-admin/src/forward/progress.rs: worker
-admin/src/contexts.rs: current contexts
-admin/src/contexts.rs: bootstrap admin command_config
+admin/crates/workers/src/pull/state.rs: cluster_id inbox_id topic_id job_created_ms start dead_letters goes_back drops_before drops_below delivers_before? partitions redriven_below? redriven_since? redrive? outcome?
+admin/crates/workers/src/pull/state.rs: mark sent_since earlier
+admin/crates/workers/src/pull/state.rs: next last own
+admin/crates/workers/src/pull/state.rs: offset epoch timestamp
+admin/crates/workers/src/job/progress.rs: next_offset topic_id leader_epoch? epoch_start? last_timestamp?
+admin/crates/workers/src/job/request.rs: request_id has_failed message
+admin/crates/workers/src/job/request.rs: request_id ends dead_letters sent superseded discarded open reason
+admin/crates/workers/src/forward/ledger.rs: version target is_ahead_of_target has_moved dead_letters open_dead_letters last_redriven redrive outcome
+admin/crates/workers/src/forward/ledger.rs: offset timestamp
+admin/crates/workers/src/forward/progress.rs: worker
+admin/crates/client/src/contexts.rs: current contexts
+admin/crates/client/src/contexts.rs: bootstrap admin command_config
 broker/src/cli/backup.rs: generation first_point last_point complete_points partial_until bytes problem
 broker/src/cli/wal/dump.rs: segment position kind base_offset last_offset bytes records codec leader_epoch producer_id producer_epoch base_sequence max_timestamp entries?
 broker/src/cli/wal/dump.rs: offset due? action? timestamp? key? value? headers? key_base64? value_base64?
@@ -134,7 +134,14 @@ libs/output/src/timer_line.rs: schedule_key? due? deadline? repeat? zone? delive
 ";
 
 /// The folders with the output of `chronosctl` and `chronosdb`.
-const FOLDERS: [&str; 3] = ["admin/src", "broker/src/cli", "libs/output/src"];
+const FOLDERS: [&str; 6] = [
+    "admin/src",
+    "admin/crates/client/src",
+    "admin/crates/load-generator/src",
+    "admin/crates/workers/src",
+    "broker/src/cli",
+    "libs/output/src",
+];
 
 /// Adds a line for each struct of a folder's sources: its file and its keys.
 fn collect(root: &Path, folder: &str, found: &mut Vec<String>) {

@@ -10,6 +10,14 @@ use std::{
     time::Duration,
 };
 
+use admin_client::{
+    address::{self, HTTP_PORT},
+    command_config::{Api, Login},
+    endpoint::Endpoint,
+    grpc::{self, Channel},
+    time::span,
+    wire,
+};
 use anyhow::{Context, anyhow, bail};
 use clap::Args;
 use proto::admin::v1::{self as pb, schedule_service_client::ScheduleServiceClient};
@@ -24,15 +32,7 @@ use self::{
     screen::{Moment, draw},
     share::ShareGroups,
 };
-use crate::{
-    address::{self, HTTP_PORT},
-    command_config::{Api, Login},
-    endpoint::Endpoint,
-    grpc::{self, Channel},
-    stop_requests::StopRequests,
-    time::span,
-    wire,
-};
+use crate::stop_requests::StopRequests;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// Switches the terminal to its alternate screen, and back.

@@ -2,10 +2,10 @@
 
 use std::fmt::Write as _;
 
+use admin_client::time::{millis, spoken};
 use proto::admin::v1 as pb;
 
 use super::{metrics::Page, share::ShareGroups};
-use crate::time::{millis, spoken};
 
 const TOPICS: usize = 12;
 const GROUPS: usize = 6;

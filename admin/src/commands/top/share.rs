@@ -2,11 +2,10 @@
 
 use std::{cmp::Reverse, time::Duration};
 
+use admin_client::{grpc::Channel, time::millis};
 use futures::{StreamExt, stream};
 use proto::admin::v1::{self as pb, group_service_client::GroupServiceClient};
 use tokio::time::timeout;
-
-use crate::{grpc::Channel, time::millis};
 
 /// Each group costs one call in each update.
 const GROUPS_MAX: i32 = 100;

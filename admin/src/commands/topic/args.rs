@@ -1,9 +1,9 @@
 //! Defines the options of `chronosctl topic`.
 
+use admin_client::key_value::key_value;
 use clap::Subcommand;
 
 use super::{change::TopicChange, restore::RestoreArgs};
-use crate::key_value::key_value;
 
 /// A command about topics.
 #[derive(Debug, Subcommand)]

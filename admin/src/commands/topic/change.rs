@@ -2,19 +2,19 @@
 
 use std::{collections::BTreeMap, process::ExitCode, time::Duration};
 
+use admin_client::{
+    endpoint::Endpoint,
+    grpc::{self, Channel},
+    key_value::{key_value, refuse_repeated},
+    time::{self, When, millis},
+};
 use anyhow::ensure;
 use clap::Subcommand;
 use output::Format;
 use proto::admin::v1::{self as pb, topic_service_client::TopicServiceClient};
 use serde::Serialize;
 
-use crate::{
-    commands::confirm,
-    endpoint::Endpoint,
-    grpc::{self, Channel},
-    key_value::{key_value, refuse_repeated},
-    time::{self, When, millis},
-};
+use crate::commands::confirm;
 
 const TIMEOUT: Duration = Duration::from_mins(1);
 

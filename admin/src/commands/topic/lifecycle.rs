@@ -2,20 +2,16 @@
 
 use std::process::ExitCode;
 
-use anyhow::Context;
-use kafka_protocol::messages::{
-    CreateTopicsRequest, DeleteTopicsRequest,
-    create_topics_request::{CreatableTopic, CreatableTopicConfig},
+use admin_client::{
+    endpoint::Endpoint,
+    wire::{self, Cluster, Code, create_topic, timeout_ms},
 };
+use anyhow::Context;
+use kafka_protocol::messages::DeleteTopicsRequest;
 use output::Format;
 use security::acl::{Operation, Resource};
 
-use crate::{
-    commands::outcome::{Outcome, report},
-    endpoint::Endpoint,
-    kafka::TIMEOUT,
-    wire::{self, Cluster, Code},
-};
+use crate::commands::outcome::{Outcome, report};
 
 /// The last version of DeleteTopics whose request is a plain list of names.
 const DELETE_TOPICS_MAX: i16 = 5;
@@ -34,38 +30,6 @@ pub(super) async fn create(
         create_topic(&mut cluster, name, (partitions, replication_factor), config).await?;
     let outcome = Outcome::new(name, created.map_err(|error| error.to_string()));
     report(format, ("create", "topic"), &[outcome])
-}
-
-/// Asks the controller to create a topic. Returns the error code, and the result with the broker's message.
-pub(in crate::commands) async fn create_topic(
-    cluster: &mut Cluster,
-    name: &str,
-    (partitions, replication_factor): (i32, i16),
-    config: &[(String, String)],
-) -> anyhow::Result<(Code, anyhow::Result<()>)> {
-    let config = config.iter().map(|(key, value)| {
-        CreatableTopicConfig::default()
-            .with_name(wire::text(key))
-            .with_value(Some(wire::text(value)))
-    });
-    let topic = CreatableTopic::default()
-        .with_name(wire::topic(name))
-        .with_num_partitions(partitions)
-        .with_replication_factor(replication_factor)
-        .with_configs(config.collect());
-    let request = CreateTopicsRequest::default()
-        .with_topics(vec![topic])
-        .with_timeout_ms(timeout_ms());
-    let answer = cluster.controller().await?.ask(&request).await?;
-    let created = answer
-        .topics
-        .first()
-        .context("the broker returned no topic")?;
-    let (code, message) = (Code(created.error_code), created.error_message.as_ref());
-    Ok((
-        code,
-        code.check(message, Operation::Create, Resource::topic(name)),
-    ))
 }
 
 pub(super) async fn delete(
@@ -87,9 +51,4 @@ pub(super) async fn delete(
         Outcome::new(name.as_str(), done.map_err(|error| error.to_string()))
     });
     report(format, ("delete", "topic"), &outcomes.collect::<Vec<_>>())
-}
-
-/// Returns the timeout for requests that have one.
-pub(in crate::commands) fn timeout_ms() -> i32 {
-    i32::try_from(TIMEOUT.as_millis()).unwrap_or(i32::MAX)
 }

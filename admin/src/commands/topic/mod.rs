@@ -5,27 +5,25 @@ mod change;
 mod lifecycle;
 mod restore;
 
-pub use args::TopicCommand;
-pub use change::TopicChange;
-pub(super) use change::Trimmed;
-pub(super) use lifecycle::{create_topic, timeout_ms};
-pub use restore::RestoreArgs as TopicRestoreArgs;
-
 use std::{collections::BTreeMap, process::ExitCode};
 
-use anyhow::ensure;
-use output::Format;
-use rdkafka::consumer::Consumer;
-use serde::Serialize;
-
-use super::settings;
-use crate::{
+use admin_client::{
     endpoint::Endpoint,
     kafka::{self, TIMEOUT},
     key_value::refuse_repeated,
     target::Target,
     wire::{self, Cluster},
 };
+use anyhow::ensure;
+pub use args::TopicCommand;
+pub use change::TopicChange;
+pub(super) use change::Trimmed;
+use output::Format;
+use rdkafka::consumer::Consumer;
+pub use restore::RestoreArgs as TopicRestoreArgs;
+use serde::Serialize;
+
+use super::settings;
 
 pub(super) async fn run(
     target: &Target,

@@ -4,6 +4,7 @@
 
 use std::{collections::BTreeSet, process::ExitCode};
 
+use admin_client::wire::{self, Cluster, Code, TopicPartition};
 use anyhow::{Context, bail};
 use kafka_protocol::messages::{
     WriteTxnMarkersRequest,
@@ -13,7 +14,6 @@ use output::Format;
 use serde::Serialize;
 
 use super::{args::AbortArgs, find_hanging::hanging, producers};
-use crate::wire::{self, Cluster, Code, TopicPartition};
 
 #[derive(Serialize)]
 struct Row {

@@ -2,9 +2,8 @@
 
 use std::time::Duration;
 
+use admin_client::time::span;
 use clap::{Args, Subcommand};
-
-use crate::time::span;
 
 /// A command about transactions.
 #[derive(Debug, Subcommand)]

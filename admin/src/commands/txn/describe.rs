@@ -2,12 +2,12 @@
 
 use std::process::ExitCode;
 
+use admin_client::{time, wire::Cluster};
 use anyhow::bail;
 use output::Format;
 use serde::Serialize;
 
 use super::states;
-use crate::{time, wire::Cluster};
 
 #[derive(Serialize)]
 struct Row {

@@ -3,17 +3,17 @@
 
 use std::{collections::BTreeSet, process::ExitCode, time::Duration};
 
+use admin_client::{
+    kafka::no_partition,
+    time,
+    wire::{Cluster, TopicPartition},
+};
 use anyhow::{bail, ensure};
 use kafka_protocol::messages::ListTransactionsRequest;
 use output::Format;
 use serde::Serialize;
 
 use super::{producers, producers::Producer, states};
-use crate::{
-    kafka::no_partition,
-    time,
-    wire::{Cluster, TopicPartition},
-};
 
 #[derive(Serialize)]
 struct Row {

@@ -2,12 +2,12 @@
 
 use std::{process::ExitCode, time::Duration};
 
+use admin_client::wire::{self, Cluster};
 use kafka_protocol::messages::ListTransactionsRequest;
 use output::Format;
 use serde::Serialize;
 
 use super::states;
-use crate::wire::{self, Cluster};
 
 #[derive(Serialize)]
 struct Row {

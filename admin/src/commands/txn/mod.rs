@@ -11,11 +11,9 @@ mod terminate;
 
 use std::process::ExitCode;
 
+use admin_client::{endpoint::Endpoint, wire::Cluster};
 pub use args::{AbortArgs, TxnCommand};
-
 use output::Format;
-
-use crate::{endpoint::Endpoint, wire::Cluster};
 
 pub(super) async fn run(
     bootstrap: &Endpoint,

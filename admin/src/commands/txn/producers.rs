@@ -2,11 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use admin_client::wire::{self, Cluster, Code, TopicPartition};
 use kafka_protocol::messages::{
     DescribeProducersRequest, describe_producers_request::TopicRequest,
 };
-
-use crate::wire::{self, Cluster, Code, TopicPartition};
 
 /// A producer of a partition.
 #[derive(Clone, Debug)]

@@ -2,12 +2,11 @@
 
 use std::collections::BTreeSet;
 
+use admin_client::wire::{self, Cluster, Code, CoordinatorKind, TopicPartition};
 use kafka_protocol::messages::{
     DescribeTransactionsRequest, DescribeTransactionsResponse, ListTransactionsRequest,
     ListTransactionsResponse,
 };
-
-use crate::wire::{self, Cluster, Code, CoordinatorKind, TopicPartition};
 
 /// An entry of a coordinator's list of transactional ids.
 #[derive(Clone, Debug)]

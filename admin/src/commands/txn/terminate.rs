@@ -3,6 +3,7 @@
 
 use std::{process::ExitCode, time::Duration};
 
+use admin_client::wire::{self, Cluster, Code, CoordinatorKind};
 use anyhow::{Context, ensure};
 use common::Retry;
 use kafka_protocol::{
@@ -14,7 +15,6 @@ use serde::Serialize;
 use tokio::time::Instant;
 
 use super::states;
-use crate::wire::{self, Cluster, Code, CoordinatorKind};
 
 /// How long the command waits for the markers of the abort.
 const MARKERS_TIMEOUT: Duration = Duration::from_secs(30);

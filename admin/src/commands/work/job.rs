@@ -5,6 +5,7 @@ use std::{
     time::Duration,
 };
 
+use admin_client::{grpc, time::now_ms};
 use anyhow::{Context, ensure};
 use common::Retry;
 use futures::FutureExt;
@@ -22,7 +23,6 @@ use super::{
     tries::{Outcome, Try},
     warnings,
 };
-use crate::{grpc, time::now_ms};
 
 /// `EX_DATAERR` of sysexits.h: the input is wrong.
 const REJECT: i32 = 65;

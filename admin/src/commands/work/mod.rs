@@ -8,6 +8,7 @@ mod warnings;
 
 use std::{ffi::OsString, process::ExitCode, sync::Arc, time::Duration};
 
+use admin_client::{grpc, target::Target, time};
 use anyhow::{bail, ensure};
 use clap::{Args, value_parser};
 use proto::admin::v1 as pb;
@@ -20,7 +21,7 @@ use tonic::{Code, Streaming};
 
 use self::{job::Job, nodes::Nodes};
 use super::group::UPGRADE_ADVICE;
-use crate::{grpc, stop_requests::StopRequests, target::Target, time};
+use crate::stop_requests::StopRequests;
 
 /// The pause before a node that cannot be reached is called again.
 const RETRY_AFTER: Duration = Duration::from_millis(500);

@@ -2,6 +2,10 @@
 
 use std::{convert::Infallible, time::Duration};
 
+use admin_client::{
+    grpc::{self, Channel},
+    target::Target,
+};
 use proto::admin::v1::{
     GetClusterRequest, cluster_service_client::ClusterServiceClient,
     delivery_service_client::DeliveryServiceClient,
@@ -14,10 +18,6 @@ use tonic::Status;
 use tonic_types::StatusExt;
 
 use super::warnings;
-use crate::{
-    grpc::{self, Channel},
-    target::Target,
-};
 
 /// How long the node may take to begin a response.
 const CALL_TIMEOUT: Duration = Duration::from_secs(30);

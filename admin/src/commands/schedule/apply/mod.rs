@@ -11,6 +11,10 @@ use std::{
     process::ExitCode,
 };
 
+use admin_client::{
+    grpc::{self, Channel},
+    record_headers::SCHEDULE_KEY,
+};
 use anyhow::{Context, ensure};
 use bytes::Bytes;
 use clap::Args;
@@ -28,10 +32,6 @@ use super::{
     request_id::{new_request_id, undo_hint},
     retry::call_retried,
     shown::{base64, text},
-};
-use crate::{
-    grpc::{self, Channel},
-    record_headers::SCHEDULE_KEY,
 };
 
 /// So many calls run at the same time.

@@ -2,6 +2,13 @@
 
 use std::time::Duration;
 
+use admin_client::{
+    record_headers::{
+        COPIED_ID, DELIVER_AFTER, DELIVER_AT, DELIVER_BY, MESSAGE_ID, REPEAT, REPEAT_COUNT,
+        REPEAT_JITTER, REPEAT_MISSED, REPEAT_UNTIL, REPEAT_ZONE, SCHEDULE_KEY,
+    },
+    time::{duration_ms, millis, spoken, timestamp},
+};
 use bytes::Bytes;
 use common::header_values;
 use output::timer_line::utc;
@@ -9,14 +16,7 @@ use proto::admin::v1 as pb;
 use recurrence::Missed;
 use strum::IntoStaticStr;
 
-use crate::{
-    commands::schedule::{file::Timer, shown::text},
-    record_headers::{
-        COPIED_ID, DELIVER_AFTER, DELIVER_AT, DELIVER_BY, MESSAGE_ID, REPEAT, REPEAT_COUNT,
-        REPEAT_JITTER, REPEAT_MISSED, REPEAT_UNTIL, REPEAT_ZONE, SCHEDULE_KEY,
-    },
-    time::{duration_ms, millis, spoken, timestamp},
-};
+use crate::commands::schedule::{file::Timer, shown::text};
 
 /// A change shows so many characters of a value.
 const SHOWN_CHARS: usize = 80;

@@ -2,11 +2,11 @@
 
 use std::io::Cursor;
 
+use admin_client::time::timestamp;
 use output::timer_line::TimerLine;
 use proto::admin::v1 as pb;
 
 use super::{Timer, Timers, times, times::Zone};
-use crate::time::timestamp;
 
 /// 2027-01-15 08:00 UTC.
 const DUE: i64 = 1_800_000_000_000;

@@ -1,5 +1,13 @@
 //! Makes the record of a timer from its fields. A field replaces the header that has the same meaning.
 
+use admin_client::{
+    record_headers::{
+        DELIVER_AFTER, DELIVER_AT, DELIVER_BY, DELIVER_SPREAD, MESSAGE_ID, REPEAT, REPEAT_COUNT,
+        REPEAT_JITTER, REPEAT_MISSED, REPEAT_STATE, REPEAT_UNTIL, REPEAT_ZONE, SCHEDULE_KEY,
+        SET_ASIDE,
+    },
+    time::{millis, timestamp},
+};
 use base64::{Engine, engine::general_purpose::STANDARD};
 use bytes::Bytes;
 use common::header_values;
@@ -10,14 +18,6 @@ use super::{
     fields::{Field, Fields},
     json,
     times::{self, Zone},
-};
-use crate::{
-    record_headers::{
-        DELIVER_AFTER, DELIVER_AT, DELIVER_BY, DELIVER_SPREAD, MESSAGE_ID, REPEAT, REPEAT_COUNT,
-        REPEAT_JITTER, REPEAT_MISSED, REPEAT_STATE, REPEAT_UNTIL, REPEAT_ZONE, SCHEDULE_KEY,
-        SET_ASIDE,
-    },
-    time::{millis, timestamp},
 };
 
 /// The fields whose text is the value of a header.

@@ -1,12 +1,11 @@
 //! Reads the times of a file. A time that could mean two instants is refused.
 
+use admin_client::time::When;
 use common::header_values;
 use jiff::{
     civil::{Date, DateTime},
     tz::{AmbiguousOffset, TimeZone, TimeZoneDatabase},
 };
-
-use crate::time::When;
 
 /// The smallest number with 13 digits, in September 2001. A shorter one is in seconds, or a date such as 202701310900.
 const MILLIS_MIN: i64 = 1_000_000_000_000;

@@ -2,15 +2,13 @@
 
 use std::collections::HashMap;
 
+use admin_client::record_headers::{COPIED_ID, MESSAGE_ID, SCHEDULE_KEY};
 use bytes::Bytes;
 use prost::Message;
 
-use crate::{
-    commands::schedule::{
-        digest::Digest,
-        file::{Origin, Timer, set_header},
-    },
-    record_headers::{COPIED_ID, MESSAGE_ID, SCHEDULE_KEY},
+use crate::commands::schedule::{
+    digest::Digest,
+    file::{Origin, Timer, set_header},
 };
 
 /// The schedule keys, message ids and contents of the earlier lines of a file.

@@ -5,18 +5,18 @@
 
 use std::collections::{HashMap, HashSet};
 
+use admin_client::{
+    grpc::Channel,
+    record_headers::{MESSAGE_ID, SCHEDULE_KEY},
+};
 use bytes::Bytes;
 use output::timer_line::last_header;
 use prost::Message;
 use proto::admin::v1::{self as pb, topic_service_client::TopicServiceClient};
 
 use super::{Import, placement::Choice};
-use crate::{
-    commands::schedule::{
-        Client, digest::Digest, other_node::owners_of, progress::Progress, retry::call_retried,
-    },
-    grpc::Channel,
-    record_headers::{MESSAGE_ID, SCHEDULE_KEY},
+use crate::commands::schedule::{
+    Client, digest::Digest, other_node::owners_of, progress::Progress, retry::call_retried,
 };
 
 /// The most message ids of a request.

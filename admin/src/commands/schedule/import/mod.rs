@@ -9,6 +9,7 @@ mod placement;
 
 use std::{collections::BTreeMap, process::ExitCode};
 
+use admin_client::grpc::Channel;
 use anyhow::{Context, ensure};
 use clap::{Args, builder::NonEmptyStringValueParser};
 use common::partitioner::Partitioner;
@@ -29,7 +30,7 @@ use super::{
     request_limits::Size,
     spool::{Spool, Spooled},
 };
-use crate::{commands::produce::partitioner_parser, grpc::Channel};
+use crate::commands::produce::partitioner_parser;
 
 /// If the unsent records of all partitions have so many bytes, they are sent.
 const UNSENT_BYTES_MAX: usize = 32 << 20;

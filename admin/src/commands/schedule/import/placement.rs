@@ -1,14 +1,12 @@
 //! Chooses the partitions of imported timers. A producer's cancel finds a timer only in the partition that its own partitioner chooses.
 
+use admin_client::record_headers::{MESSAGE_ID, SCHEDULE_KEY};
 use anyhow::ensure;
 use common::partitioner::Partitioner;
 use output::timer_line::last_header;
 use proto::admin::v1 as pb;
 
-use crate::{
-    commands::{produce::PARTITIONER, schedule::file::Timer},
-    record_headers::{MESSAGE_ID, SCHEDULE_KEY},
-};
+use crate::commands::{produce::PARTITIONER, schedule::file::Timer};
 
 const PARTITION_CHECK: &str = "chronos.schedule.partition.check";
 

@@ -2,17 +2,17 @@
 
 use std::path::PathBuf;
 
+use admin_client::{
+    grpc::{self, Channel},
+    time::When,
+};
 use clap::Args;
 use proto::admin::v1::{
     self as pb, cluster_service_client::ClusterServiceClient,
     maintenance_service_client::MaintenanceServiceClient,
 };
 
-use crate::{
-    commands::schedule::Overdue,
-    grpc::{self, Channel},
-    time::When,
-};
+use crate::commands::schedule::Overdue;
 
 /// The options of `chronosctl topic restore`.
 #[derive(Debug, Args)]

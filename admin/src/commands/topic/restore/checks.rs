@@ -2,6 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use admin_client::{
+    grpc::{self, Channel},
+    kafka::TIMEOUT,
+};
 use anyhow::{bail, ensure};
 use common::{Retry, topic_patterns::matches_any};
 use output::escape;
@@ -17,11 +21,7 @@ use super::{
     groups::read_groups,
     records::{Contents, GroupPosition},
 };
-use crate::{
-    commands::topic_reader::{Isolation, TopicReader},
-    grpc::{self, Channel},
-    kafka::TIMEOUT,
-};
+use crate::commands::topic_reader::{Isolation, TopicReader};
 
 /// The level of release 0.4.0, and the format of its data.
 const LEVEL: i32 = 4;

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use admin_client::{grpc::Channel, kafka::TIMEOUT, wire::Cluster};
 use anyhow::Context;
 use common::Retry;
 
@@ -9,14 +10,9 @@ use super::{
     Restore,
     records::{Contents, GroupPosition},
 };
-use crate::{
-    commands::{
-        group::places::{self, GroupOffsets},
-        topic_reader::{Isolation, TopicReader},
-    },
-    grpc::Channel,
-    kafka::TIMEOUT,
-    wire::Cluster,
+use crate::commands::{
+    group::places::{self, GroupOffsets},
+    topic_reader::{Isolation, TopicReader},
 };
 
 /// Groups by id.

@@ -12,6 +12,14 @@ mod side_node;
 
 use std::{collections::BTreeMap, process::ExitCode};
 
+use admin_client::{
+    command_config::Api,
+    endpoint::Endpoint,
+    grpc::{self, Channel},
+    producer::Producer,
+    target::Target,
+    time::now_ms,
+};
 use anyhow::{Context, bail, ensure};
 use output::Format;
 use proto::admin::v1::{
@@ -29,18 +37,10 @@ use self::{
     settings::{Raised, Values},
     side_node::SideNode,
 };
-use crate::{
-    command_config::Api,
-    commands::{
-        schedule::{BULK_TIMEOUT, Copies, OtherNode},
-        settings::DEAD_LETTER_ENABLE,
-        topic_reader::{Isolation, TopicReader},
-    },
-    endpoint::Endpoint,
-    grpc::{self, Channel},
-    producer::Producer,
-    target::Target,
-    time::now_ms,
+use crate::commands::{
+    schedule::{BULK_TIMEOUT, Copies, OtherNode},
+    settings::DEAD_LETTER_ENABLE,
+    topic_reader::{Isolation, TopicReader},
 };
 
 #[derive(Debug, Serialize)]

@@ -7,18 +7,18 @@ use std::{
     collections::{HashMap, HashSet},
 };
 
+use admin_client::{
+    batch::Record,
+    producer::Producer,
+    record_headers::{self, APPLIED, COPIED_ID, MESSAGE_ID, SCHEDULE_ID},
+};
 use anyhow::Context;
 use bytes::Bytes;
 use common::{applied, effect::Effect};
 use proto::admin::v1 as pb;
 use rdkafka::{Message, message::BorrowedMessage};
 
-use crate::{
-    batch::Record,
-    commands::{schedule::OtherNode, topic_reader::TopicReader},
-    producer::Producer,
-    record_headers::{self, APPLIED, COPIED_ID, MESSAGE_ID, SCHEDULE_ID},
-};
+use crate::commands::{schedule::OtherNode, topic_reader::TopicReader};
 
 /// The header with the id of the original's topic, a slash, and its offset.
 const RESTORED_FROM: &str = "__restored.from";

@@ -15,7 +15,7 @@ unit_tests() {
   local manifest filter=''
   if has_changed '^(Cargo\.(toml|lock)|rust-toolchain.*)$'; then echo 'not package(compat-tests)'; return; fi
   while read -r manifest; do
-    # A change in broker/crates also counts for the crate `broker`, which uses those crates anyway.
+    # A change in broker/crates or admin/crates also counts for the crate above, which uses those crates anyway.
     if has_changed "^${manifest%Cargo.toml}"; then filter+=" | rdeps(=$(sed -n '0,/^name = /s/^name = "\(.*\)"/\1/p' "$manifest"))"; fi
   done < <(git ls-files '*/Cargo.toml' ':!fuzz/Cargo.toml' ':!compat-tests')
   if [ -n "$filter" ]; then echo "(${filter# | }) & not package(compat-tests)"; fi

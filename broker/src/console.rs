@@ -11,9 +11,9 @@ use axum::{
 };
 use console::{Console, Login, Options};
 use data_plane::{Broker, auth::Connection};
+use diagnostics::build;
+use grpc_services::LocalApi;
 use tokio::{runtime::Handle, sync::SetOnce, task::JoinSet};
-
-use crate::{grpc::LocalApi, process::build};
 
 const TURNED_OFF: &str = "the console is turned off; set console.enable=true to turn it on\n";
 

@@ -17,7 +17,7 @@
 //! | `host-names` thread (in `settings`) | 1 for each change of settings that names hosts | resolving the host names | nothing | with the last name |
 //! | `deleted-topics` thread (in `partition`) | 1 while there are deleted topics | removing their folders | `Registry::reconcile` | with the last folder |
 //! | connection reader and writer (in `kafka-compat`) | per connection | its socket | frames, responses | client disconnects, shutdown |
-//! | gRPC connections (in `grpc::server`, on threads of `node::admin`) | per connection | its socket | calls, responses | client disconnects, shutdown |
+//! | gRPC connections (in `grpc_services::server`, on threads of `node::admin`) | per connection | its socket | calls, responses | client disconnects, shutdown |
 //! | pages and actions of the console (on the same threads) | per request | its calls of the gRPC services | a request | a page with its browser, an action when it is done |
 //! | `coordinators::runtime` | 3: groups, transactions, state of share groups | loading, deadlines | metadata images, writes, a timer | shutdown |
 //! | group shard (mutex in `coordinators`) | per partition of `__consumer_offsets` | its groups | requests, deadlines | topic deleted |
@@ -36,21 +36,15 @@
 //! | `background::message_ids` | 1 | writing message ids to their index | number of ids in memory, a timer | shutdown |
 //! | `auth::listeners` (in `data-plane`) | 1 | reading certificates and token keys again | a timer, reloads | shutdown |
 //! | `backup` thread | 1 with `backup.url` | uploads; on the controller, the rounds | a timer, calls | shutdown |
-//! | `retention::run` | 1 | removing expired records | a timer | shutdown |
-//! | `groups::expiry` | 1 | removing expired offsets and groups | a timer | shutdown |
+//! | `retention::run` (in `housekeeping`) | 1 | removing expired records | a timer | shutdown |
+//! | `groups::expiry` (in `housekeeping`) | 1 | removing expired offsets and groups | a timer | shutdown |
 //! | `log-counts` thread (in `telemetry`) | 1 while log lines are left out | writing their counts | a timer | when all are written |
 //! | `node::checkpoints` | 1 | checkpoints of logs | a timer | shutdown |
 //! | `node::sync_busy_logs` | 1 | syncing logs for which no client waits | a timer | shutdown |
 
-pub mod api;
 pub mod auth;
 pub mod cli;
 mod console;
-pub mod diagnostics;
-mod groups;
-pub mod grpc;
 pub mod http;
 pub mod node;
 pub mod process;
-mod retention;
-mod test_clock;

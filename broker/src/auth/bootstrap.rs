@@ -4,12 +4,13 @@ use std::{fs::File, path::Path, sync::Arc};
 
 use anyhow::{Context, anyhow, bail};
 use data_plane::{Broker, auth::Caller};
+use kafka_handlers::change_access;
 use metadata::{AccessCommand, NewUser};
 use security::{acl::Acl, users::SecretKey};
 use settings::{AccessConfig, Password};
 use tracing::{info, warn};
 
-use super::{acl_file, change_access, user_file};
+use super::{acl_file, user_file};
 
 /// The first user and the first ACLs, as the settings name them.
 #[derive(Debug)]

@@ -4,6 +4,7 @@
 use std::{io, sync::Arc};
 
 use data_plane::Broker;
+use housekeeping::unused_memory::return_unused_memory;
 use tokio::{
     net::TcpListener,
     runtime::{Handle, Runtime},
@@ -13,7 +14,7 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 use tracing::error;
 
-use crate::{console, grpc, process::allocator};
+use crate::console;
 
 /// The threads that serve requests, and the threads that read logs for them.
 const THREADS: usize = 2;
@@ -36,7 +37,7 @@ impl AdminThreads {
                 // If the kernel does not allow this, the threads keep the normal priority.
                 let _ = rustix::process::nice(NICE);
             })
-            .on_thread_park(allocator::return_unused_memory)
+            .on_thread_park(return_unused_memory)
             .enable_all()
             .build()?;
         Ok(Self(Some(runtime)))
@@ -59,7 +60,8 @@ impl AdminThreads {
         };
         let serving = async move {
             let _watched = common::tasks::watch("serving the gRPC API");
-            if let Err(error) = grpc::serve(listener, of_nodes, broker, local, port, stopped).await
+            if let Err(error) =
+                grpc_services::serve(listener, of_nodes, broker, local, port, stopped).await
             {
                 error!(%error, "the gRPC server stopped; restart the node");
             }

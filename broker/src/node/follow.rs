@@ -5,13 +5,12 @@ use std::{sync::Arc, time::Duration};
 use cluster::replicas::ReplicaManager;
 use common::units::TopicId;
 use futures::{StreamExt, stream};
+use kafka_handlers::PROPOSALS_MAX;
 use metadata::{Command, Metadata, Topic};
 use partition::Registry;
 use settings::LiveConfig;
 use tokio::{sync::watch, time::timeout};
 use tracing::{error, warn};
-
-use crate::api::PROPOSALS_MAX;
 
 /// The time after which a partition is tried again that could not be opened or removed because of a temporary problem.
 const RETRY_AFTER: Duration = Duration::from_secs(5);

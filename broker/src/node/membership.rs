@@ -10,6 +10,7 @@ use data_plane::{
     auth::{Acceptor, OpenListeners},
     schedule_calls,
 };
+use diagnostics::report;
 use futures::{FutureExt, future::join};
 use peers::{Kind, Transport};
 use scheduler::Clock;
@@ -20,7 +21,7 @@ use tokio::{net::TcpListener, task::JoinHandle};
 use tokio_util::sync::CancellationToken;
 
 use super::{listener::Port, shared::Shared, tasks::Tasks};
-use crate::{diagnostics::report, grpc, http};
+use crate::http;
 
 /// Refuses to start an empty node in the data folder of Apache Kafka, of an unfinished restore, or of a node of a cluster whose `node.id` and `cluster.seeds` were forgotten.
 pub(super) fn check_node_id(config: &Config) -> anyhow::Result<()> {
@@ -143,7 +144,7 @@ pub(super) fn report_start(
         }
     };
     let http = http::report_start(copy(http, &listeners.http)?, why(&listeners.http));
-    let grpc = grpc::report_start(copy(grpc, &listeners.grpc)?, why(&listeners.grpc));
+    let grpc = grpc_services::report_start(copy(grpc, &listeners.grpc)?, why(&listeners.grpc));
     Ok(StartReport(tokio::spawn(join(http, grpc).map(drop))))
 }
 
@@ -169,7 +170,7 @@ pub(super) fn set_call_handler(member: Option<&Arc<ClusterMember>>, broker: &Arc
             match kind {
                 Kind::Report => report::answer(broker, &payload).await,
                 Kind::Schedules => schedule_calls::answer(&broker, &payload).await,
-                Kind::GroupPartitions => crate::groups::answer(&broker, &payload).await,
+                Kind::GroupPartitions => housekeeping::groups::answer(&broker, &payload).await,
                 Kind::ReplayJob => broker.replay_jobs.answer(payload).await,
                 Kind::ShareState => broker.share_state().answer(&payload).await,
                 Kind::VisibleEnds => broker.share_state().answer_visible_ends(&payload),

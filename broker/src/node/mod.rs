@@ -32,6 +32,7 @@ use data_plane::{
     key_placements::{KeyPlacements, missed_cancels},
 };
 use delivery::Sessions;
+use housekeeping::{retention, unused_memory::return_unused_memory};
 use jobs::{
     bridge::{BridgeJobs, NodeAddresses},
     replay::job::{self, ReplayJobs},
@@ -53,7 +54,7 @@ use tracing::{error, info};
 
 pub(crate) use self::membership::transport;
 use self::{admin::AdminThreads, open::Opened, tasks::Tasks};
-use crate::{auth::bootstrap::Bootstrap, process::allocator, retention};
+use crate::auth::bootstrap::Bootstrap;
 
 /// The number of changed timers after which a partition writes a checkpoint of its timers. A start has to apply at most
 /// this many changes again, and those of the last [`BUSY_LOG_INTERVAL`].
@@ -377,7 +378,7 @@ fn maintain(
     tasks.spawn("applying time zones", replan);
     let search = missed_cancels::search(Arc::clone(broker), stopped());
     tasks.spawn("searching for the keys of missed cancels", search);
-    let expire = crate::groups::expiry::run(Arc::clone(broker), stopped());
+    let expire = housekeeping::groups::expiry::run(Arc::clone(broker), stopped());
     tasks.spawn("expiring offsets", expire);
     tasks.spawn(
         "applying retention",
@@ -414,7 +415,7 @@ async fn checkpoints(registry: Arc<Registry>, every: Duration, stopped: Cancella
             registry.checkpoint_where(least, &stopped);
             registry.checkpoint_timers(BUSY_TIMER_CHANGES, &stopped);
             // Partitions are opened on these threads, and nothing else returns the unused memory of the threads.
-            allocator::return_unused_memory();
+            return_unused_memory();
         };
         if let Err(error) = tokio::task::spawn_blocking(task).await {
             error!(%error, "cannot write checkpoints; the next start reads more of the logs");

@@ -20,7 +20,7 @@ use super::{
     open::{self, Opened},
     tasks::Tasks,
 };
-use crate::{api, http};
+use crate::http;
 
 /// Binds the ports, opens the stored state, and listens for clients. In a cluster, connections of Kafka clients are refused until then, so
 /// that clients turn to other nodes.
@@ -102,7 +102,7 @@ impl Ports<TcpListener> {
         let serve_clients = data_plane::api::serve(
             self.kafka,
             Arc::clone(broker),
-            api::dispatch,
+            kafka_handlers::dispatch,
             stopped.clone(),
         );
         tasks.spawn("serving Kafka clients", serve_clients);

@@ -4,9 +4,8 @@ use std::io;
 
 use common::tasks::watched;
 use futures::FutureExt;
+use housekeeping::unused_memory::return_unused_memory;
 use tokio::{sync::oneshot, task::JoinSet};
-
-use crate::process::allocator;
 
 /// The running background tasks. They end by themselves when the node stops. The name of a task says what it does:
 /// "delivering held records".
@@ -35,7 +34,7 @@ impl Tasks {
     ) -> io::Result<()> {
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()
-            .on_thread_park(allocator::return_unused_memory)
+            .on_thread_park(return_unused_memory)
             .build()?;
         let (sender, ended) = oneshot::channel::<()>();
         std::thread::Builder::new()

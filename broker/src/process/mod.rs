@@ -1,7 +1,6 @@
-//! The node as a process: its build, memory, signals and service manager.
+//! The node as a process: its memory, signals and service manager.
 
 pub mod allocator;
-pub mod build;
 mod run;
 mod service_manager;
 

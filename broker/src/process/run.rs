@@ -5,6 +5,7 @@ use std::{io::Write, os::unix::process::CommandExt, process::Command, sync::Arc,
 use anyhow::Context;
 use cluster::WaitReason;
 use data_plane::{capacity, for_tests::ForTests};
+use housekeeping::unused_memory::return_unused_memory;
 use rustix::process::{Resource, getrlimit, setrlimit};
 use security::Protocol;
 use settings::{Config, LiveConfig, join_address};
@@ -14,7 +15,7 @@ use tokio::{
     time::Instant,
 };
 
-use super::{allocator, service_manager};
+use super::service_manager;
 use crate::node::Node;
 
 /// How long threads may take to end what they do when the node has stopped.
@@ -68,7 +69,7 @@ fn run_node(config: &LiveConfig, for_tests: Option<&Arc<ForTests>>) -> anyhow::R
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .max_blocking_threads(capacity::blocking_threads())
-        .on_thread_park(allocator::return_unused_memory)
+        .on_thread_park(return_unused_memory)
         .build()?;
     let ended = runtime.block_on(async {
         // Signals are handled before the node reports that it is ready. So it always stops properly, even if it is

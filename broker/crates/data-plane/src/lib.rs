@@ -1,6 +1,6 @@
 //! Serves Kafka's requests that carry records, and has the state that the handlers of all requests share.
 //!
-//! This code runs for each batch, so that the release build optimizes it fully. Handlers of other requests belong in the crate `broker`.
+//! This code runs for each batch, so that the release build optimizes it fully. Handlers of other requests belong in the crate `kafka-handlers`.
 
 pub mod api;
 pub mod auth;

@@ -1,0 +1,80 @@
+//! Finds schedule keys that are held in two partitions. Clients with different partitioners cause that for most keys, so a sample shows it.
+
+use std::{
+    collections::{BTreeSet, HashMap},
+    sync::Arc,
+};
+
+use common::units::{TimestampMs, TopicId};
+use metadata::Image;
+use partition::{Partition, held::read::Loader};
+use twox_hash::XxHash3_64;
+
+use super::{Problem, Reason, problem};
+use crate::report::Reports;
+
+/// The first keys of a partition that are compared.
+const KEYS_PER_PARTITION: usize = 64;
+/// The most keys that a node reads for a report.
+const KEYS_MAX: usize = 4_096;
+
+/// The topic, the partition, and a hash of the keys of a held record.
+pub type KeySample = (TopicId, i32, u64);
+
+/// Returns the first keys of the partitions that a node leads. Blocks on the disk.
+pub fn sample_keys(
+    image: &Image,
+    partitions: &[Arc<Partition>],
+    now: TimestampMs,
+) -> Vec<KeySample> {
+    let has_siblings = |partition: &Partition| {
+        let topic = image.topic_by_id(partition.key.topic);
+        topic.is_some_and(|topic| topic.partitions.len() > 1)
+    };
+    let keyed = partitions
+        .iter()
+        .filter(|p| has_siblings(p) && p.held().has_keys());
+    let keyed: Vec<_> = keyed.take(KEYS_MAX).collect();
+    let each = KEYS_PER_PARTITION.min(KEYS_MAX / keyed.len().max(1));
+    let mut samples = Vec::new();
+    for partition in keyed {
+        let mut loader = Loader::new(partition.held());
+        // Requests for the records report errors of the disk.
+        let keys = partition.held().first_undelivered_keys(now, each);
+        for key in keys.unwrap_or_default() {
+            if let Ok(Some(held)) = loader.load_by_key(&key) {
+                // An application may use one schedule key for the one-time records of several record keys.
+                let of_record = held.record.key.as_deref().map_or(0, XxHash3_64::oneshot);
+                for seed in [Some(of_record), held.repeats().then_some(0)]
+                    .into_iter()
+                    .flatten()
+                {
+                    let hash = XxHash3_64::oneshot_with_seed(seed, &key);
+                    samples.push((partition.key.topic, partition.key.index, hash));
+                }
+            }
+        }
+    }
+    samples
+}
+
+/// Returns a problem for each topic of which two partitions hold the same key.
+pub(super) fn problems(image: &Image, reports: &Reports) -> Vec<Problem> {
+    let (mut partitions, mut topics) = (HashMap::new(), BTreeSet::new());
+    for (topic, index, hash) in reports
+        .values()
+        .flatten()
+        .flat_map(|report| &report.key_samples)
+    {
+        if *partitions.entry((topic, hash)).or_insert(index) != index {
+            topics.extend(image.topic_by_id(*topic).map(|topic| &topic.name));
+        }
+    }
+    let problems = topics.into_iter().map(|name| {
+        let why = format!(
+            "schedule keys are held in two partitions, and are delivered twice; give all producers the same partitioner, and find the keys with chronosctl schedule list -t {name} --held-twice"
+        );
+        problem(Reason::HeldTwice, name, why)
+    });
+    problems.collect()
+}

@@ -1,0 +1,364 @@
+//! Requests about several partitions. Each leader gets a request for its own partitions, and the responses are merged.
+
+use std::collections::BTreeMap;
+
+use futures::future::join_all;
+use metadata::Image;
+use prost::Message;
+use proto::admin::v1 as pb;
+use tonic::{Status, codegen::http};
+
+use super::{Cluster, call::Call, is_moved, response};
+use crate::{
+    data::Body,
+    errors::{is_not_leader, not_leader},
+};
+
+/// A request that can be divided by partitions.
+pub(super) trait Divided: Message + Default + Clone + 'static {
+    /// The response.
+    type Response: Message + Default + 'static;
+
+    /// Returns the topic; empty for all topics.
+    fn topic(&self) -> &str;
+
+    /// Returns the requested partitions of the topic; none for all of them.
+    fn partitions(&self) -> &[i32];
+
+    /// Replaces the requested partitions.
+    fn set_partitions(&mut self, partitions: Vec<i32>);
+
+    /// Returns whether the response can have many megabytes.
+    fn is_large(&self) -> bool {
+        false
+    }
+
+    /// Returns whether [`Divided::merge`] must see the response of a single leader, too.
+    fn is_checked(&self) -> bool {
+        false
+    }
+
+    /// Returns the request for some of the partitions. `others` has the partitions that are asked for elsewhere.
+    fn part(&self, partitions: &[i32], _others: &[i32]) -> Result<Self, Status> {
+        let mut part = self.clone();
+        part.set_partitions(partitions.to_vec());
+        Ok(part)
+    }
+
+    /// Merges the responses of the leaders to the parts of this request. `unavailable` is the number of partitions without a leader.
+    fn merge(
+        &self,
+        parts: Vec<(Self, Self::Response)>,
+        unavailable: i32,
+    ) -> Result<Self::Response, Status>;
+}
+
+/// Implements the accessors of [`Divided`] for the fields `topic` and `partitions` of the `request` itself, or of its `filter`.
+macro_rules! partitions_in {
+    (request) => {
+        fn topic(&self) -> &str {
+            &self.topic
+        }
+
+        fn partitions(&self) -> &[i32] {
+            &self.partitions
+        }
+
+        fn set_partitions(&mut self, partitions: Vec<i32>) {
+            self.partitions = partitions;
+        }
+    };
+    (filter) => {
+        fn topic(&self) -> &str {
+            self.filter.as_ref().map_or("", |filter| &filter.topic)
+        }
+
+        fn partitions(&self) -> &[i32] {
+            self.filter
+                .as_ref()
+                .map_or(&[], |filter| &filter.partitions)
+        }
+
+        fn set_partitions(&mut self, partitions: Vec<i32>) {
+            if let Some(filter) = &mut self.filter {
+                filter.partitions = partitions;
+            }
+        }
+    };
+}
+pub(super) use partitions_in;
+
+/// The responses to parts of a request, and what is left. A part is not repeated: a second cancel would find nothing, and count nothing.
+#[derive(Debug)]
+pub(super) struct Progress<Q: Divided> {
+    done: Vec<(Q, Q::Response)>,
+    /// The partitions that must be asked again; `None` before the first attempt.
+    left: Option<Vec<i32>>,
+}
+
+impl<Q: Divided> Default for Progress<Q> {
+    fn default() -> Self {
+        Self {
+            done: Vec::new(),
+            left: None,
+        }
+    }
+}
+
+/// Partitions by the id of their leader, which is -1 for those without one.
+pub(super) type ByLeader = BTreeMap<i32, Vec<i32>>;
+
+/// Returns the leaders of partitions, or of all partitions of the topic if `only` is empty. Returns `None` if one of them does not exist.
+pub(super) fn by_leader(image: &Image, topic: &str, only: &[i32]) -> Option<ByLeader> {
+    let partitions = &image.topics.get(topic)?.partitions;
+    let mut leaders = ByLeader::new();
+    if only.is_empty() {
+        for (index, partition) in (0..).zip(partitions) {
+            leaders
+                .entry(partition.leader_id())
+                .or_default()
+                .push(index);
+        }
+    }
+    for index in only {
+        let partition = partitions.get(usize::try_from(*index).ok()?)?;
+        leaders
+            .entry(partition.leader_id())
+            .or_default()
+            .push(*index);
+    }
+    Some(leaders)
+}
+
+/// Returns the ids of all nodes that lead partitions, and the number of partitions without a leader.
+pub(super) fn all_leaders(image: &Image) -> (Vec<i32>, i32) {
+    let partitions = image.topics.values().flat_map(|topic| &topic.partitions);
+    let mut counts = BTreeMap::new();
+    for partition in partitions {
+        *counts.entry(partition.leader_id()).or_insert(0i32) += 1;
+    }
+    let leaderless = counts.remove(&-1).unwrap_or(0);
+    (counts.into_keys().collect(), leaderless)
+}
+
+impl Cluster {
+    /// Returns the node that can respond about these partitions alone; `None` if several lead them. Without a leader, this node returns the error.
+    pub(super) fn only_leader(&self, image: &Image, topic: &str, only: &[i32]) -> Option<i32> {
+        let leaders = by_leader(image, topic, only).unwrap_or_default();
+        let leader = leaders.keys().copied().find(|id| *id >= 0);
+        (leaders.len() < 2).then(|| leader.unwrap_or(self.own_id()))
+    }
+
+    /// Responds to a call about several partitions.
+    pub(super) async fn divide<Q: Divided>(&self, call: &Call) -> http::Response<Body> {
+        let Some(request) = call.decode::<Q>() else {
+            return self.respond_here(call).await;
+        };
+        // The responses of the leaders are counted only when they are merged.
+        let _turn = if request.is_large() {
+            self.nodes.large_pages.acquire().await.ok()
+        } else {
+            None
+        };
+        let topic = request.topic();
+        let mut attempts = self.attempts();
+        let mut progress = Progress::default();
+        loop {
+            let image = attempts.image();
+            let is_whole = !topic.is_empty() && progress.left.is_none() && !request.is_checked();
+            let response = match self.only_leader(&image, topic, request.partitions()) {
+                Some(leader) if is_whole => self.send(leader, call.request()).await,
+                _ => response(
+                    self.merged(call.path(), &request, &image, &mut progress)
+                        .await,
+                ),
+            };
+            if !is_moved(&response) || !attempts.again().await {
+                return response;
+            }
+        }
+    }
+
+    /// Asks all leaders of the partitions, and merges their responses. After an error, a further call with the same `progress` asks only those that
+    /// have not responded.
+    pub(super) async fn merged<Q: Divided>(
+        &self,
+        path: &str,
+        request: &Q,
+        image: &Image,
+        progress: &mut Progress<Q>,
+    ) -> Result<Q::Response, Status> {
+        let topic = request.topic();
+        let Progress { done, left } = progress;
+        let (parts, unavailable) = if topic.is_empty() {
+            let (leaders, unavailable) = all_leaders(image);
+            let parts = leaders.into_iter().map(|leader| (leader, request.clone()));
+            (parts.collect::<Vec<_>>(), unavailable)
+        } else {
+            let only = left.as_deref().unwrap_or(request.partitions());
+            let Some(leaders) = by_leader(image, topic, only) else {
+                return self.ask(self.own_id(), path, request.clone()).await;
+            };
+            if let Some(partition) = leaders.get(&-1).and_then(|without| without.first()) {
+                return Err(no_leader(topic, *partition));
+            }
+            let parts = leaders.iter().map(|(leader, own)| {
+                let others = leaders.iter().filter(|(other, _)| *other != leader);
+                let others = others.flat_map(|(_, theirs)| theirs);
+                let before = done.iter().flat_map(|(part, _)| part.partitions());
+                let others: Vec<_> = others.chain(before).copied().collect();
+                Ok((*leader, request.part(own, &others)?))
+            });
+            (parts.collect::<Result<_, Status>>()?, 0)
+        };
+        let parts = parts.into_iter().map(async |(leader, part)| {
+            let response = self.ask(leader, path, part.clone()).await;
+            (part, response)
+        });
+        let (mut failed, mut again) = (None, Vec::new());
+        for (part, response) in join_all(parts).await {
+            match response {
+                Ok(response) => done.push((part, response)),
+                Err(status) => {
+                    again.extend_from_slice(part.partitions());
+                    // The parts are repeated only if none of them can have had an effect.
+                    failed = failed
+                        .filter(|first| !is_not_leader(first))
+                        .or(Some(status));
+                }
+            }
+        }
+        let Some(failed) = failed else {
+            return request.merge(std::mem::take(done), unavailable);
+        };
+        if topic.is_empty() {
+            done.clear();
+        } else {
+            *left = Some(again);
+        }
+        Err(failed)
+    }
+}
+
+/// Returns the error for a partition without a leader.
+pub(super) fn no_leader(topic: &str, index: i32) -> Status {
+    not_leader(format!(
+        "{topic}-{index} has no leader: none of its in-sync replicas is alive"
+    ))
+}
+
+impl Divided for pb::LookupMessageIdRequest {
+    type Response = pb::LookupMessageIdResponse;
+
+    partitions_in!(request);
+
+    fn merge(
+        &self,
+        parts: Vec<(Self, Self::Response)>,
+        _unavailable: i32,
+    ) -> Result<Self::Response, Status> {
+        let mut uses: Vec<_> = parts.into_iter().flat_map(|(_, part)| part.uses).collect();
+        uses.sort_by_key(|found| found.partition);
+        Ok(pb::LookupMessageIdResponse { uses })
+    }
+}
+
+impl Divided for pb::GetDedupStatsRequest {
+    type Response = pb::GetDedupStatsResponse;
+
+    partitions_in!(request);
+
+    fn merge(
+        &self,
+        parts: Vec<(Self, Self::Response)>,
+        unavailable: i32,
+    ) -> Result<Self::Response, Status> {
+        let mut topics: BTreeMap<String, pb::TopicDedupStats> = BTreeMap::new();
+        let mut index = pb::DedupIndexStats {
+            filter_ready: true,
+            ..Default::default()
+        };
+        let mut unavailable_partitions = unavailable;
+        for (_, part) in parts {
+            unavailable_partitions += part.unavailable_partitions;
+            for topic in part.topics {
+                let sum = topics.entry(topic.topic.clone()).or_default();
+                *sum = pb::TopicDedupStats {
+                    entries: sum.entries + topic.entries,
+                    bytes: sum.bytes + topic.bytes,
+                    hits: sum.hits + topic.hits,
+                    misses: sum.misses + topic.misses,
+                    expired: sum.expired + topic.expired,
+                    window_fill: sum.window_fill.max(topic.window_fill),
+                    ..topic
+                };
+            }
+            let own = part.index.unwrap_or_default();
+            index = pb::DedupIndexStats {
+                entries: index.entries + own.entries,
+                bytes: index.bytes + own.bytes,
+                files: index.files + own.files,
+                in_memory: index.in_memory + own.in_memory,
+                filter_bytes: index.filter_bytes + own.filter_bytes,
+                filter_ready: index.filter_ready && own.filter_ready,
+                cache_bytes: index.cache_bytes + own.cache_bytes,
+            };
+        }
+        Ok(pb::GetDedupStatsResponse {
+            topics: topics.into_values().collect(),
+            index: Some(index),
+            unavailable_partitions,
+        })
+    }
+}
+
+impl Divided for pb::ListOffsetsForTimesRequest {
+    type Response = pb::ListOffsetsForTimesResponse;
+
+    partitions_in!(request);
+
+    fn merge(
+        &self,
+        parts: Vec<(Self, Self::Response)>,
+        _unavailable: i32,
+    ) -> Result<Self::Response, Status> {
+        let mut offsets: Vec<_> = parts
+            .into_iter()
+            .flat_map(|(_, part)| part.offsets)
+            .collect();
+        offsets.sort_by_key(|offset| offset.partition);
+        Ok(pb::ListOffsetsForTimesResponse { offsets })
+    }
+}
+
+impl Divided for pb::EstimateReplayRequest {
+    type Response = pb::EstimateReplayResponse;
+
+    partitions_in!(request);
+
+    fn part(&self, partitions: &[i32], others: &[i32]) -> Result<Self, Status> {
+        let mut part = self.clone();
+        part.set_partitions(partitions.to_vec());
+        if let Some(range) = &mut part.range {
+            range
+                .offsets
+                .retain(|range| !others.contains(&range.partition));
+        }
+        Ok(part)
+    }
+
+    fn merge(
+        &self,
+        parts: Vec<(Self, Self::Response)>,
+        _unavailable: i32,
+    ) -> Result<Self::Response, Status> {
+        let mut sum = pb::EstimateReplayResponse::default();
+        for (_, part) in parts {
+            sum.bytes += part.bytes;
+            sum.records += part.records;
+            sum.offsets.extend(part.offsets);
+        }
+        sum.offsets.sort_by_key(|range| range.partition);
+        Ok(sum)
+    }
+}

@@ -115,6 +115,8 @@ admin/src/commands/version.rs: program version commit rustc profile data_format 
 admin/crates/workers/src/pull/state.rs: cluster_id inbox_id topic_id job_created_ms start dead_letters goes_back drops_before drops_below delivers_before? partitions redriven_below? redriven_since? redrive? outcome?
 admin/crates/workers/src/pull/state.rs: mark sent_since earlier
 admin/crates/workers/src/pull/state.rs: next last own
+admin/crates/workers/src/pull/state.rs: mark sent_since
+admin/crates/workers/src/pull/state.rs: leader_epoch offset
 admin/crates/workers/src/pull/state.rs: offset epoch timestamp
 admin/crates/workers/src/job/progress.rs: next_offset topic_id leader_epoch? epoch_start? last_timestamp?
 admin/crates/workers/src/job/request.rs: request_id has_failed message

@@ -1,13 +1,14 @@
 //! The worker `chronosctl pull run`: it produces the records of another Kafka cluster's topic, the inbox, in this cluster (ADR 33).
 //!
 //! `inbox.rs` is the source, and `topic.rs` the sink. `start.rs` joins them with the stored `state.rs`, `session.rs` watches them, and
-//! `transfer.rs` moves the records. These files are pure: `cursor.rs` (where a partition continues), `record.rs` (what a record becomes)
+//! `transfer.rs` moves the records through a `queue.rs`. These files are pure: `cursor.rs` (where a partition continues), `record.rs` (what a record becomes)
 //! and `dead_letter.rs`. `seek.rs` and `redrive.rs` do the requests of operators. `warnings.rs` checks the other cluster.
 //! `read_times.rs` tells the node which records may be delivered. After any failure, a new session begins with the stored state. Message ids make its repeats duplicates.
 
 mod cursor;
 mod dead_letter;
 mod inbox;
+mod queue;
 mod read_times;
 mod record;
 mod redrive;

@@ -276,23 +276,28 @@ impl<'a> Session<'a> {
         }
         self.sink.find_leaders().await?;
         self.count_dead_letters().await?;
-        let mut goes_back = true;
-        while std::mem::take(&mut goes_back) {
+        let mut has_gone_back = true;
+        while has_gone_back {
+            has_gone_back = false;
             let ends = self
                 .sink
                 .epoch_ends(
                     self.cursors
                         .iter()
-                        .map(|cursor| cursor.mark.own.map_or(-1, |(epoch, _)| epoch)),
+                        .map(|cursor| cursor.mark.own.map_or(-1, |own| own.leader_epoch)),
                 )
                 .await?;
             for (index, cursor) in (0..).zip(&mut self.cursors) {
-                if cursor.check_own_log(ends.get(&index)) {
+                let log = ends.get(&index);
+                cursor.own_epoch = log.map(|log| log.current_epoch);
+                if log.is_some_and(|log| cursor.is_ahead_of_own_log(log)) {
+                    cursor.go_back();
                     output::warn(&format!(
                         "partition {index} may lack pulled records after a change of its leader; going back to offset {}",
                         cursor.mark.next
                     ));
-                    (goes_back, self.may_send) = (true, false);
+                    has_gone_back = true;
+                    self.may_send = false;
                     if let Some(times) = &mut self.read_times {
                         times.forget(index);
                     }
@@ -374,24 +379,29 @@ impl<'a> Session<'a> {
             .await
             .map_err(grpc::to_error)?;
         self.state = state;
-        (self.version, self.may_send, self.saved_at) =
-            (self.version + 1, will_send, Instant::now());
+        self.version += 1;
+        self.may_send = will_send;
+        self.saved_at = Instant::now();
         Ok(())
     }
 
     /// Reports that the job works, and how far it is.
     pub(super) fn report(&mut self, worker: &mut Worker<'_>, paused: bool) {
-        let (ids_since, now) = (self.ids_since(), now_ms());
+        let ids_since = self.ids_since();
+        let now = now_ms();
+        for cursor in &mut self.cursors {
+            cursor.watch_progress(paused, now);
+        }
         let partitions: Vec<_> = self
             .cursors
-            .iter_mut()
+            .iter()
             .map(|cursor| pb::PullPartition {
                 next_offset: cursor.mark.next,
                 end_offset: cursor
                     .bounds
                     .as_ref()
                     .map_or(cursor.mark.next, |bounds| bounds.end),
-                problem: cursor.problem(paused, ids_since, now).unwrap_or_default(),
+                problem: cursor.problem(ids_since, now).unwrap_or_default(),
             })
             .collect();
         let has_reached = |ends: &[i64]| {

@@ -7,6 +7,9 @@ use uuid::Uuid;
 
 use crate::job::request::{Outcome, Redrive};
 
+/// The stored offset of the last record if there is none to look for.
+const NO_OFFSET: i64 = -1;
+
 /// The progress of a job.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct State {
@@ -50,7 +53,28 @@ pub(super) struct Partition {
     /// The time from which records behind the mark may have been sent; `None` if none was.
     pub(super) sent_since: Option<i64>,
     /// Earlier values of both, for a log that loses its end. The oldest comes first.
-    pub(super) earlier: Vec<(Mark, i64)>,
+    pub(super) earlier: Vec<EarlierMark>,
+}
+
+/// A mark to which a partition can go back.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "(Mark, i64)", into = "(Mark, i64)")]
+pub(super) struct EarlierMark {
+    pub(super) mark: Mark,
+    /// The time from which records behind the mark may have been sent.
+    pub(super) sent_since: i64,
+}
+
+impl From<(Mark, i64)> for EarlierMark {
+    fn from((mark, sent_since): (Mark, i64)) -> Self {
+        Self { mark, sent_since }
+    }
+}
+
+impl From<EarlierMark> for (Mark, i64) {
+    fn from(earlier: EarlierMark) -> Self {
+        (earlier.mark, earlier.sent_since)
+    }
 }
 
 /// A position in the inbox, and the position of our log that has everything before it.
@@ -58,10 +82,33 @@ pub(super) struct Partition {
 pub(super) struct Mark {
     /// The first offset that is not pulled.
     pub(super) next: i64,
-    /// The last pulled record. Without one, this has the time and the leader epoch of the start, and the offset before it, or -1 without an epoch.
+    /// The last pulled record. Without one, this has the time and the leader epoch of the start, and the offset before it, or [`NO_OFFSET`] without an epoch.
     pub(super) last: Origin,
-    /// The leader epoch and the end of our log.
-    pub(super) own: Option<(i32, i64)>,
+    /// Where our log ended with that record; `None` if that is not known.
+    pub(super) own: Option<OwnEnd>,
+}
+
+/// An end of our log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "(i32, i64)", into = "(i32, i64)")]
+pub(super) struct OwnEnd {
+    pub(super) leader_epoch: i32,
+    pub(super) offset: i64,
+}
+
+impl From<(i32, i64)> for OwnEnd {
+    fn from((leader_epoch, offset): (i32, i64)) -> Self {
+        Self {
+            leader_epoch,
+            offset,
+        }
+    }
+}
+
+impl From<OwnEnd> for (i32, i64) {
+    fn from(end: OwnEnd) -> Self {
+        (end.leader_epoch, end.offset)
+    }
 }
 
 /// Tells a record from others that its partition has had at the same offset.
@@ -88,7 +135,7 @@ impl Partition {
         let mark = Mark {
             next,
             last: Origin {
-                offset: epoch.map_or(-1, |_| next - 1),
+                offset: epoch.map_or(NO_OFFSET, |_| next - 1),
                 epoch,
                 timestamp: now,
             },
@@ -97,7 +144,10 @@ impl Partition {
         Self {
             mark,
             sent_since: None,
-            earlier: vec![(mark, now)],
+            earlier: vec![EarlierMark {
+                mark,
+                sent_since: now,
+            }],
         }
     }
 
@@ -115,7 +165,10 @@ impl Partition {
     pub(super) fn forget_own_log(&mut self, now: i64) {
         self.mark.own = None;
         self.sent_since = None;
-        self.earlier = vec![(self.mark, now)];
+        self.earlier = vec![EarlierMark {
+            mark: self.mark,
+            sent_since: now,
+        }];
     }
 }
 
@@ -129,8 +182,15 @@ impl Mark {
             }
     }
 
+    /// Returns the offset of the last pulled record, or of the one before the start; `None` if there is none to look for.
+    pub(super) fn last_offset(&self) -> Option<i64> {
+        Some(self.last.offset).filter(|offset| *offset > NO_OFFSET)
+    }
+
+    /// Moves the mark behind a record.
     pub(super) fn pass(&mut self, record: Origin) {
-        (self.next, self.last) = (record.offset + 1, record);
+        self.next = record.offset + 1;
+        self.last = record;
     }
 }
 

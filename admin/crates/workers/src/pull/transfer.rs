@@ -1,29 +1,23 @@
-//! Moves records from a reader to the node. Each partition has one batch in flight, so no record passes a refused one.
+//! Moves records from a reader to the node.
 
-use std::{
-    collections::{BTreeMap, VecDeque},
-    time::Duration,
-};
+use std::{collections::BTreeMap, time::Duration};
 
 use admin_client::{
-    batch::{Batch, Record},
     record_headers::{self, CANCEL, MESSAGE_ID},
     time::now_ms,
 };
 use proto::admin::v1 as pb;
-use rdkafka::{
-    Message, Timestamp, consumer::Consumer, error::KafkaError, message::BorrowedMessage,
-};
+use rdkafka::{Message, consumer::Consumer, error::KafkaError};
 use tokio::time::Instant;
 
 use super::{
-    cursor::Cursor,
+    cursor::{Cursor, Verdict},
     dead_letter::Letter,
     inbox::{self, Reader},
+    queue::{Entry, Queue},
     record::Rules,
     redrive,
     session::{Session, Worker},
-    state::Origin,
     topic::Outcome,
 };
 use crate::job::events::is_transient;
@@ -37,97 +31,13 @@ const RECORD_OVERHEAD: usize = 256;
 const BATCH_BYTES_MAX: usize = 1 << 20;
 const ROUND_BYTES_MIN: usize = 64 << 10;
 
-/// A record that is read and not acked.
-struct Entry<'r> {
-    message: BorrowedMessage<'r>,
-    origin: Origin,
-    bytes: usize,
-}
-
-impl Entry<'_> {
-    fn has_append_time(&self) -> bool {
-        matches!(self.message.timestamp(), Timestamp::LogAppendTime(_))
-    }
-
-    fn convert<'a>(&'a self, rules: &'a Rules) -> Result<Option<Record<'a>>, String> {
-        let record = inbox::record(&self.message)
-            .ok_or("its headers cannot be read; at most 100,000 are allowed")?;
-        rules.convert(
-            record,
-            (self.message.partition(), self.origin),
-            self.has_append_time(),
-        )
-    }
-}
-
-/// The entries of a partition.
-#[derive(Default)]
-struct Queue<'r> {
-    entries: VecDeque<Entry<'r>>,
-    bytes: usize,
-    /// The most entries of the next batch. Small batches find a bad record, and fit below a limit of held records.
-    limit: Option<usize>,
-    /// The entries and the records of the batch in flight. Dropped entries have no record.
-    in_flight: (usize, i32),
-    /// Why the first entry must become a dead letter.
-    bad: Option<String>,
-    /// Whether the partition waits for the next refresh.
-    is_waiting: bool,
-    /// Whether the reader leaves it out.
-    is_paused: bool,
-}
-
-impl Queue<'_> {
-    fn is_ready(&self) -> bool {
-        !self.is_waiting && !self.entries.is_empty()
-    }
-
-    fn next_batch(&mut self, rules: &Rules, bytes_max: usize) -> Batch {
-        let (mut batch, mut taken) = (Batch::default(), 0);
-        for entry in self.entries.iter().take(self.limit.unwrap_or(usize::MAX)) {
-            match entry.convert(rules) {
-                Ok(Some(record)) if !batch.push(&record, bytes_max) => break,
-                Ok(_) => taken += 1,
-                Err(why) => {
-                    self.bad = (taken == 0).then_some(why);
-                    break;
-                }
-            }
-        }
-        self.in_flight = (taken, batch.count);
-        batch
-    }
-
-    fn ack(&mut self, cursor: &mut Cursor, count: usize, own_end: Option<i64>) {
-        for entry in self.entries.drain(..count) {
-            self.bytes -= entry.bytes;
-            cursor.ack(entry.origin, own_end);
-        }
-    }
-
-    /// Applies the response to the batch in flight. Returns the number of acked records.
-    fn settle(&mut self, cursor: &mut Cursor, outcome: Outcome) -> usize {
-        let (entries, records) = self.in_flight;
-        if matches!(outcome, Outcome::Unknown(_)) {
-            cursor.doubt();
-        }
-        cursor.is_at_limit = entries == 1 && matches!(outcome, Outcome::AtLimit(_));
-        match outcome {
-            Outcome::Stored(base) => {
-                self.ack(cursor, entries, Some(base + i64::from(records)));
-                self.limit = self.limit.and_then(|limit| limit.checked_mul(8));
-                return records.unsigned_abs() as usize;
-            }
-            Outcome::Refused(_, why) if entries == 1 => self.bad = Some(why),
-            Outcome::Refused(index, _) => self.limit = Some(index.unwrap_or(entries / 2).max(1)),
-            // The first records may fit, or be cancels for which deliveries must still wait.
-            Outcome::AtLimit(_) if entries > 1 => self.limit = Some(entries / 2),
-            Outcome::Blocked(why) | Outcome::AtLimit(why) | Outcome::Unknown(why) => {
-                (cursor.refusal, self.limit, self.is_waiting) = (Some(why), Some(1), true);
-            }
-        }
-        0
-    }
+/// Why the work with a reader has ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum End {
+    /// A partition must be read from another offset. The session continues with a new reader.
+    NewReader,
+    /// The worker stops, or a topic or the stored progress has changed.
+    Session,
 }
 
 /// The work with one reader.
@@ -165,22 +75,25 @@ pub(super) async fn run(session: &mut Session<'_>, worker: &mut Worker<'_>) -> a
             round_bytes: ROUND_BYTES_MIN,
             queues,
         };
-        if !transfer.run(worker).await? {
-            return Ok(());
+        match transfer.run(worker).await? {
+            End::NewReader => {}
+            End::Session => return Ok(()),
         }
     }
 }
 
 impl Transfer<'_, '_> {
-    /// Returns true if a partition needs a new reader, and false if the session must end.
-    async fn run(mut self, worker: &mut Worker<'_>) -> anyhow::Result<bool> {
-        let (control, mut refreshed_at) = (worker.control, Instant::now());
+    /// Reads and sends records until the reader must be replaced.
+    async fn run(mut self, worker: &mut Worker<'_>) -> anyhow::Result<End> {
+        let control = worker.control;
+        let mut refreshed_at = Instant::now();
         // The records before a failure of the reader are still sent.
         let mut failure = None;
         while !control.stop.is_requested() {
             let is_paused = control.assignment.borrow().is_paused;
             if refreshed_at.elapsed() >= REFRESH_EVERY {
-                if !self.refresh().await? {
+                let is_unchanged = self.refresh().await?;
+                if !is_unchanged {
                     break;
                 }
                 match self.session.request(control) {
@@ -193,7 +106,7 @@ impl Transfer<'_, '_> {
                 }
                 self.session.report(worker, is_paused);
                 if self.session.cursors.iter().any(Cursor::needs_reader) {
-                    return Ok(true);
+                    return Ok(End::NewReader);
                 }
                 refreshed_at = Instant::now();
             }
@@ -208,8 +121,10 @@ impl Transfer<'_, '_> {
             if failure.is_none() {
                 failure = self.read()?;
             }
-            if self.pause_waiting()? {
-                if !self.session.prepare_to_send().await? {
+            self.pause_waiting()?;
+            if self.queues.iter().any(Queue::is_ready) {
+                let is_same_inbox = self.session.prepare_to_send().await?;
+                if !is_same_inbox {
                     break;
                 }
                 control.status.add_records(self.send().await?);
@@ -217,10 +132,10 @@ impl Transfer<'_, '_> {
             } else if let Some(error) = &failure {
                 self.suspend_unreadable(error)?;
                 self.session.report(worker, is_paused);
-                return Ok(true);
+                return Ok(End::NewReader);
             }
         }
-        Ok(false)
+        Ok(End::Session)
     }
 
     /// Suspends the partition whose batch has caused the error of the reader. Fails for other errors.
@@ -231,7 +146,7 @@ impl Transfer<'_, '_> {
             && let Some((index, offset)) = self.session.inbox.find_unreadable(&self.offsets)?
             && let Some(cursor) = self.session.cursors.get_mut(usize::try_from(index)?)
         {
-            cursor.suspend(offset, now_ms());
+            cursor.on_unreadable(offset, now_ms());
             return Ok(());
         }
         Err(self.session.inbox.failure(error))
@@ -239,7 +154,7 @@ impl Transfer<'_, '_> {
 
     async fn refresh(&mut self) -> anyhow::Result<bool> {
         for (queue, cursor) in self.queues.iter_mut().zip(&mut self.session.cursors) {
-            queue.is_waiting = false;
+            queue.end_wait();
             cursor.resume_if_due(now_ms());
         }
         self.note_positions()?;
@@ -250,7 +165,7 @@ impl Transfer<'_, '_> {
     fn note_positions(&mut self) -> anyhow::Result<()> {
         let positions = inbox::offsets(&self.reader.position()?);
         for ((index, queue), cursor) in (0..).zip(&self.queues).zip(&mut self.session.cursors) {
-            if let Some(position) = positions.get(&index).filter(|_| queue.entries.is_empty()) {
+            if let Some(position) = positions.get(&index).filter(|_| queue.is_empty()) {
                 cursor.reach(*position);
             }
         }
@@ -263,7 +178,7 @@ impl Transfer<'_, '_> {
             .queues
             .iter()
             .filter(|queue| queue.is_ready())
-            .map(|queue| queue.bytes)
+            .map(Queue::bytes)
             .sum();
         let times = self.session.read_times.as_ref();
         let idle_poll = times.map_or(IDLE_POLL, |times| times.poll_timeout(Instant::now()));
@@ -291,60 +206,62 @@ impl Transfer<'_, '_> {
                 + message.payload_len()
                 + headers.sum::<usize>();
             ready += bytes;
-            if let Some((queue, cursor)) = self
-                .queues
-                .get_mut(index)
-                .zip(self.session.cursors.get_mut(index))
-                && cursor.take(origin)
-            {
-                queue.bytes += bytes;
-                queue.entries.push_back(Entry {
+            let (Some(queue), Some(cursor)) = (
+                self.queues.get_mut(index),
+                self.session.cursors.get_mut(index),
+            ) else {
+                continue;
+            };
+            match cursor.on_record(origin) {
+                Verdict::Send => queue.push(Entry {
                     message,
                     origin,
                     bytes,
-                });
+                }),
+                Verdict::Skip => {}
             }
         }
         Ok(None)
     }
 
-    /// Stops reading a partition that waits, until its queue is empty. Returns whether another one is ready.
-    fn pause_waiting(&mut self) -> anyhow::Result<bool> {
+    /// Stops reading each partition that waits, until its queue is empty.
+    fn pause_waiting(&mut self) -> anyhow::Result<()> {
         let ids_since = self.session.ids_since();
         for ((index, queue), cursor) in (0..).zip(&mut self.queues).zip(&self.session.cursors) {
-            queue.is_waiting |= !cursor.may_send(ids_since) && !queue.entries.is_empty();
-            let is_paused = !queue.entries.is_empty() && (queue.is_waiting || queue.is_paused);
-            if std::mem::replace(&mut queue.is_paused, is_paused) != is_paused {
+            if !queue.is_empty() && !cursor.may_send(ids_since) {
+                queue.wait();
+            }
+            let needs_pause = queue.needs_pause();
+            if queue.is_paused != needs_pause {
+                queue.is_paused = needs_pause;
                 self.session
                     .inbox
-                    .set_paused(self.reader, index, is_paused)?;
+                    .set_paused(self.reader, index, needs_pause)?;
             }
         }
-        Ok(self.queues.iter().any(Queue::is_ready))
+        Ok(())
     }
 
     /// Sends a batch of each partition that is ready. Returns the number of acked records.
     async fn send(&mut self) -> anyhow::Result<usize> {
-        let (session, mut batches, mut bytes, mut acked) = (&mut *self.session, Vec::new(), 0, 0);
+        let session = &mut *self.session;
+        let batch_bytes_max = (session.topic.batch_bytes_max)
+            .min(self.round_bytes)
+            .min(BATCH_BYTES_MAX);
+        let mut batches = Vec::new();
+        let mut bytes = 0;
         for ((index, queue), cursor) in (0..).zip(&mut self.queues).zip(&mut session.cursors) {
-            if queue.is_ready() && queue.bad.is_none() && bytes < self.round_bytes {
-                let batch = queue.next_batch(
-                    self.rules,
-                    session
-                        .topic
-                        .batch_bytes_max
-                        .min(self.round_bytes)
-                        .min(BATCH_BYTES_MAX),
-                );
-                if batch.count == 0 {
-                    queue.ack(cursor, queue.in_flight.0, None);
-                } else {
-                    let batch = batch.finish();
-                    bytes += batch.len();
-                    batches.push((index, batch));
-                }
+            if !queue.is_ready() || bytes >= self.round_bytes {
+                continue;
+            }
+            let batch = queue.next_batch(cursor, self.rules, batch_bytes_max);
+            if let Some(batch) = batch {
+                let batch = batch.finish();
+                bytes += batch.len();
+                batches.push((index, batch));
             }
         }
+        let mut acked = 0;
         let sent_at = Instant::now();
         for (index, outcome) in session.sink.send(batches).await? {
             let index = usize::try_from(index)?;
@@ -368,7 +285,8 @@ impl Transfer<'_, '_> {
     async fn send_dead_letters(&mut self) -> anyhow::Result<()> {
         let sink = &mut self.session.sink;
         for ((index, queue), cursor) in (0..).zip(&mut self.queues).zip(&mut self.session.cursors) {
-            let (Some(why), Some(entry)) = (queue.bad.take(), queue.entries.front()) else {
+            let why = queue.take_dead_letter_reason();
+            let (Some(why), Some(entry)) = (why, queue.first()) else {
                 continue;
             };
             // The node checks times before duplicates, so it can refuse a record that it has stored before.

@@ -2,22 +2,16 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use admin_client::wire::{EpochEnd, TopicInfo, TopicPartition};
+use admin_client::wire::{TopicInfo, TopicPartition};
 use uuid::Uuid;
 
-use super::progress::{Progress, Stored};
+use super::{
+    continuation::{Bounds, Continuation},
+    progress::{Progress, Stored},
+};
 
 /// Stands for an unknown leader epoch in Kafka's protocol.
 const NO_EPOCH: i32 = -1;
-
-/// The offsets that the log of a partition has.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Bounds {
-    pub(super) first: i64,
-    pub(super) end: i64,
-    /// Where the epoch of the last forwarded record ends.
-    pub(super) epoch_end: EpochEnd,
-}
 
 /// A partition of a source topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -30,8 +24,7 @@ pub(super) struct Partition {
     checked_epoch: i32,
     /// Whether the log was checked because the next record has an earlier epoch than the last one.
     is_earlier_epoch_checked: bool,
-    /// Whether the last forwarded record is read again, to compare its timestamp.
-    reads_last: bool,
+    last_record: LastRecord,
     /// The start of the log at the last check.
     first: i64,
     /// The next offset as the node knew it at the last check.
@@ -48,9 +41,19 @@ pub(super) struct Partition {
 enum State {
     /// The log must be asked first whether it has the records at the next offset.
     Unchecked,
+    /// The reader has the partition.
     Read,
     /// The target refuses the next record, which is tried again later.
     Waiting,
+}
+
+/// Whether the log is known to have the last forwarded record.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum LastRecord {
+    /// The record is read again, to compare its timestamp. A restored log can have another record at its offset.
+    ToCompare,
+    /// The record was compared, or cannot be. Reading begins behind it.
+    Trusted,
 }
 
 /// A record that the target refused.
@@ -162,62 +165,58 @@ impl Partitions {
         bounds: Bounds,
         of_node: Option<Progress>,
     ) -> Option<String> {
-        let Bounds {
-            first,
-            end,
-            epoch_end,
-        } = bounds;
         let partition = self.all.get_mut(place)?;
         partition.state = State::Read;
-        partition.first = first;
-        partition.checked_epoch = partition.checked_epoch.max(epoch_end.current_epoch);
-        let Progress {
-            next_offset: next,
-            leader_epoch,
-            epoch_start,
-            ..
-        } = partition.next;
-        let has_ended = leader_epoch.is_some_and(|epoch| epoch < epoch_end.current_epoch);
-        // A log that lacks the whole epoch differs from its start on.
-        let lacks_from = epoch_start.filter(|_| leader_epoch > Some(epoch_end.epoch));
-        // A restored cluster below level 3 uses the epochs after its backup again. Their ends do not show where the log differs.
-        let of_backup = of_node.filter(|known| known.leader_epoch < leader_epoch);
-        let of_node = of_node.map(|known| known.next_offset);
-        let truncated = epoch_end
-            .offset
-            .map(|offset| lacks_from.map_or(offset, |start| start.min(offset)))
-            .filter(|offset| has_ended && *offset < next)
-            .map(|offset| of_backup.map_or(offset, |known| known.next_offset.min(offset)));
-        // The topic may have been deleted and created again after the backup.
+        partition.first = bounds.first;
+        partition.checked_epoch = partition.checked_epoch.max(bounds.epoch_end.current_epoch);
+
+        let progress = partition.next;
         let stored = self.stored.get(place);
-        let is_replaced = stored.is_some_and(|stored| stored.topic_id != partition.next.topic_id);
-        // A restored node has its progress of that time, and may have delivered records since its start.
-        let restored = of_node.filter(|_| next > end || (is_replaced && next == 0));
-        // Without that progress, any record of the log can be new.
-        let restored = restored.or((next > end).then_some(first));
-        let wanted = truncated.or(restored).unwrap_or(next);
-        let start = wanted.min(end).max(first);
-        if start == next && truncated.is_none() {
-            partition.of_node = of_node;
-            partition.reads_last = next > first && partition.next.last_timestamp.is_some();
-            return None;
-        }
-        // The node keeps the whole log while the progress names an epoch that the log lacks.
-        let epoch = (truncated.is_some() && start <= wanted).then_some(epoch_end.epoch);
-        partition.move_to(start, epoch);
-        if truncated.is_some() {
-            Some(format!(
-                "the job was at offset {next}, but the log has other records from offset {wanted} on: was there an unclean election or a restore? They are forwarded from offset {start} on"
-            ))
-        } else if next > end {
-            Some(format!(
-                "the target has the records up to offset {next}, but the partition ends at {end}: was an older copy of the node's data restored? {}",
-                forwarded_again(start, end, of_node)
-            ))
-        } else {
-            (next > 0).then(|| {
-                format!("offsets {next} to {first} were deleted from the log; if they had records that must be forwarded, raise forward.retention.ms or forward.retention.bytes")
-            })
+        let is_replaced = stored.is_some_and(|stored| stored.topic_id != progress.topic_id);
+        let continuation = Continuation::decide(progress, of_node, is_replaced, bounds);
+        let next = progress.next_offset;
+        let of_node = of_node.map(|known| known.next_offset);
+        match continuation {
+            Continuation::AtProgress => {
+                let can_compare = next > bounds.first && progress.last_timestamp.is_some();
+                partition.last_record = if can_compare {
+                    LastRecord::ToCompare
+                } else {
+                    LastRecord::Trusted
+                };
+                partition.of_node = of_node;
+                None
+            }
+            Continuation::Diverged {
+                differs_from,
+                start,
+            } => {
+                // The node keeps the whole log while the progress names an epoch that the log lacks.
+                let epoch = (start <= differs_from).then_some(bounds.epoch_end.epoch);
+                partition.move_to(start, epoch);
+                Some(format!(
+                    "the job was at offset {next}, but the log has other records from offset {differs_from} on: was there an unclean election or a restore? They are forwarded from offset {start} on"
+                ))
+            }
+            Continuation::Shorter { start } => {
+                partition.move_to(start, None);
+                Some(format!(
+                    "the target has the records up to offset {next}, but the partition ends at {}: was an older copy of the node's data restored? {}",
+                    bounds.end,
+                    forwarded_again(start, bounds.end, of_node)
+                ))
+            }
+            Continuation::Deleted { start } => {
+                partition.move_to(start, None);
+                Some(format!(
+                    "offsets {next} to {} were deleted from the log; if they had records that must be forwarded, raise forward.retention.ms or forward.retention.bytes",
+                    bounds.first
+                ))
+            }
+            Continuation::Unstarted { start } => {
+                partition.move_to(start, None);
+                None
+            }
         }
     }
 
@@ -231,11 +230,13 @@ impl Partitions {
     ) -> Option<String> {
         let partition = self.all.get_mut(place)?;
         let next = partition.next.next_offset;
-        if offset + 1 != next
-            || partition.state != State::Read
-            || !std::mem::take(&mut partition.reads_last)
-            || timestamp == partition.next.last_timestamp
-        {
+        let is_awaited =
+            partition.state == State::Read && partition.last_record == LastRecord::ToCompare;
+        if !is_awaited || offset + 1 != next {
+            return None;
+        }
+        partition.last_record = LastRecord::Trusted;
+        if timestamp == partition.next.last_timestamp {
             return None;
         }
         let start = partition.of_node.unwrap_or(partition.first).min(next);
@@ -250,7 +251,8 @@ impl Partitions {
     pub(super) fn unconfirmed_last(&self, place: &TopicPartition) -> Option<i64> {
         let partition = self.all.get(place)?;
         let next = partition.next.next_offset;
-        (partition.reads_last && partition.of_node < Some(next)).then(|| next - 1)
+        (partition.last_record == LastRecord::ToCompare && partition.of_node < Some(next))
+            .then(|| next - 1)
     }
 
     /// Gives up all comparisons of last records, because a record cannot be read. A damaged one that is forwarded must not stop its partition.
@@ -258,7 +260,7 @@ impl Partitions {
         for partition in self
             .all
             .values_mut()
-            .filter(|partition| partition.reads_last)
+            .filter(|partition| partition.last_record == LastRecord::ToCompare)
         {
             partition.next.last_timestamp = None;
             partition.committed.last_timestamp = None;
@@ -268,24 +270,26 @@ impl Partitions {
     /// Returns the progress that the node may learn. Until the last record is compared, it must keep its own: the job may have to go back there.
     pub(super) fn confirmed(&self, place: &TopicPartition) -> Option<Progress> {
         let partition = self.all.get(place)?;
-        (!partition.reads_last).then_some(partition.committed)
+        (partition.last_record == LastRecord::Trusted).then_some(partition.committed)
     }
 
-    /// Returns whether a record is the first one of a leader whose log is not checked. Its log may lack forwarded records, and have others at
-    /// their offsets. All partitions are checked again then, because a node mostly takes over many of them.
-    pub(super) fn has_new_leader(&mut self, place: &TopicPartition, epoch: Option<i32>) -> bool {
-        let (Some(partition), Some(epoch)) = (self.all.get_mut(place), epoch) else {
-            return false;
-        };
-        let is_earlier =
-            Some(epoch) < partition.next.leader_epoch && !partition.is_earlier_epoch_checked;
-        let is_new = is_earlier || epoch > partition.checked_epoch;
-        if is_new {
+    /// Returns whether a record with this epoch is the first one of a leader whose log is not checked. That log may lack forwarded records, and
+    /// have others at their offsets.
+    pub(super) fn has_new_leader(&self, place: &TopicPartition, epoch: i32) -> bool {
+        self.all.get(place).is_some_and(|partition| {
+            let is_unchecked_earlier =
+                Some(epoch) < partition.next.leader_epoch && !partition.is_earlier_epoch_checked;
+            is_unchecked_earlier || epoch > partition.checked_epoch
+        })
+    }
+
+    /// Checks all partitions again, because one has a new leader: a node mostly takes over many of them.
+    pub(super) fn on_new_leader(&mut self, place: &TopicPartition, epoch: i32) {
+        if let Some(partition) = self.all.get_mut(place) {
             partition.checked_epoch = partition.checked_epoch.max(epoch);
-            partition.is_earlier_epoch_checked |= is_earlier;
-            self.revalidate_start_offsets();
+            partition.is_earlier_epoch_checked |= Some(epoch) < partition.next.leader_epoch;
         }
-        is_new
+        self.revalidate_start_offsets();
     }
 
     /// Checks the starts of all partitions again, because the log did not have the next offset of one.
@@ -301,11 +305,9 @@ impl Partitions {
     pub(super) fn positions(&self) -> impl Iterator<Item = (&TopicPartition, i64)> {
         let all = self.all.iter();
         let read = all.filter(|(_, partition)| partition.state == State::Read);
-        read.map(|(place, partition)| {
-            (
-                place,
-                partition.next.next_offset - i64::from(partition.reads_last),
-            )
+        read.map(|(place, partition)| match partition.last_record {
+            LastRecord::ToCompare => (place, partition.next.next_offset - 1),
+            LastRecord::Trusted => (place, partition.next.next_offset),
         })
     }
 
@@ -333,7 +335,7 @@ impl Partitions {
     ) {
         if let Some(partition) = self.all.get_mut(place) {
             partition.is_earlier_epoch_checked = false;
-            partition.reads_last = false;
+            partition.last_record = LastRecord::Trusted;
             let next = &mut partition.next;
             if next.leader_epoch != leader_epoch {
                 // The epoch can begin before its first record, with held or aborted ones.
@@ -427,7 +429,7 @@ impl Partition {
         self.next.last_timestamp = None;
         self.committed = self.next;
         self.is_moved = true;
-        self.reads_last = false;
+        self.last_record = LastRecord::Trusted;
         self.refused = None;
     }
 
@@ -435,7 +437,7 @@ impl Partition {
         Self {
             checked_epoch: NO_EPOCH,
             is_earlier_epoch_checked: false,
-            reads_last: false,
+            last_record: LastRecord::Trusted,
             first: 0,
             of_node: None,
             next,

@@ -168,10 +168,10 @@ impl<'w, 'a> Session<'w, 'a> {
             self.compare_last(&origin.place, offset, record.timestamp().to_millis());
             return Ok(());
         }
-        if self
-            .partitions
-            .has_new_leader(&origin.place, record_headers::leader_epoch(record))
+        if let Some(epoch) = record_headers::leader_epoch(record)
+            && self.partitions.has_new_leader(&origin.place, epoch)
         {
+            self.partitions.on_new_leader(&origin.place, epoch);
             self.refreshed_at = None;
             return self.commit();
         }

@@ -14,7 +14,7 @@ use anyhow::{Context, ensure};
 use rdkafka::{ClientConfig, Offset, TopicPartitionList, consumer::Consumer};
 use tokio::{runtime::Handle, time::timeout};
 
-use super::partitions::Bounds;
+use super::continuation::Bounds;
 
 /// A node that hangs does not close its connections. After this time, the others do not list it anymore.
 const OLD_CONNECTION_TIMEOUT: Duration = Duration::from_secs(5);

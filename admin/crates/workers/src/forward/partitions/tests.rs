@@ -1,5 +1,6 @@
 //! Checks where partitions continue.
 
+use admin_client::wire::EpochEnd;
 use uuid::Uuid;
 
 use super::*;
@@ -141,10 +142,11 @@ fn a_partition_goes_back_only_if_a_new_leader_lacks_forwarded_records() {
         (Some(1), 2),
     ] {
         let mut partitions = started(&topics(1, 1), &Stored::default());
-        assert!(!partitions.has_new_leader(&place(0), Some(0)));
+        assert!(!partitions.has_new_leader(&place(0), 0));
         partitions.read(&place(0), 9, Some(0), None);
         partitions.commit();
-        assert!(partitions.has_new_leader(&place(0), Some(1)));
+        assert!(partitions.has_new_leader(&place(0), 1));
+        partitions.on_new_leader(&place(0), 1);
         assert!(!partitions.is_next(&place(0), 10));
         assert_eq!(partitions.unchecked(), [(place(0), 0)].into());
         let epoch_end = EpochEnd {
@@ -165,7 +167,7 @@ fn a_partition_goes_back_only_if_a_new_leader_lacks_forwarded_records() {
             (vec![expected], expected < 10)
         );
         assert_eq!(partitions.uncommitted().len(), usize::from(expected < 10));
-        assert!(!partitions.has_new_leader(&place(0), Some(2)));
+        assert!(!partitions.has_new_leader(&place(0), 2));
     }
 }
 
@@ -176,9 +178,10 @@ fn a_partition_goes_back_to_the_start_of_an_epoch_that_the_leader_lacks() {
         partitions.read(&place(0), offset, Some(epoch), None);
     }
     partitions.commit();
-    partitions.has_new_leader(&place(0), Some(1));
-    assert!(partitions.has_new_leader(&place(0), Some(0)));
-    assert!(!partitions.has_new_leader(&place(0), Some(0)));
+    partitions.on_new_leader(&place(0), 1);
+    assert!(partitions.has_new_leader(&place(0), 0));
+    partitions.on_new_leader(&place(0), 0);
+    assert!(!partitions.has_new_leader(&place(0), 0));
     let refusal = Refusal {
         is_too_large: false,
         offset: 15,

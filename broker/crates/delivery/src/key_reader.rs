@@ -18,7 +18,7 @@ use crate::{
     reader::{Found, Reader},
     share_partition::SharePartition,
     state::FULL_OF_KEY,
-    window::BatchKeys,
+    window::{Backlog, BatchKeys, RecordKey},
 };
 
 /// How often the settings and the key with the most blocked records are looked at, and a failed read is repeated.
@@ -65,7 +65,7 @@ impl<'a> KeyReader<'a> {
                 checked_at = Instant::now();
                 // Only partitions at work take memory for batches.
                 self.share.recent.clear();
-                self.name_longest_queue();
+                self.name_longest_backlog();
             }
         }
     }
@@ -138,7 +138,8 @@ impl<'a> KeyReader<'a> {
     fn hash(&self, reader: &Reader<'_>, from: i64, found: &Found) -> Result<BatchKeys, Kafka> {
         let mut records = Vec::new();
         reader.open(found, |offset, _, record| {
-            records.push((offset, record.key().map(|key| self.hasher.hash_one(key))));
+            let key = record.key().map(|key| self.hasher.hash_one(key));
+            records.push(RecordKey { offset, key });
         })?;
         Ok(BatchKeys {
             span: from..found.offsets.end,
@@ -146,14 +147,14 @@ impl<'a> KeyReader<'a> {
         })
     }
 
-    fn name_longest_queue(&self) {
+    fn name_longest_backlog(&self) {
         let (share, config) = (self.share, self.share.config());
         let longest = share
-            .with_window(config, |window, rules| window.longest_queue(rules))
+            .with_window(config, |window, rules| window.longest_backlog(rules))
             .flatten();
-        let text = longest.map(|(count, offset)| {
-            let key = run_in_place(|| self.key_at(offset)).unwrap_or_else(|| format!("of offset {offset}"));
-            format!("{FULL_OF_KEY}, so no new records are handed out; the key {key} has the most blocked records ({count}). Let its jobs finish, or raise the setting")
+        let text = longest.map(|Backlog { records, last_offset }| {
+            let key = run_in_place(|| self.key_at(last_offset)).unwrap_or_else(|| format!("of offset {last_offset}"));
+            format!("{FULL_OF_KEY}, so no new records are handed out; the key {key} has the most blocked records ({records}). Let its jobs finish, or raise the setting")
         });
         if share.with_window(config, |window, _| window.set_full_of_key(text)) == Some(true) {
             warn!(

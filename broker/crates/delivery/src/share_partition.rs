@@ -35,7 +35,7 @@ use crate::{
     reader::{Found, Reader},
     recent_batches::RecentBatches,
     unconfirmed::Unconfirmed,
-    window::{Budget, Holder, Rules, Window},
+    window::{Budget, Holder, Rules, Suspect, Window},
 };
 
 /// How long an acknowledgement waits for its commit. It can still take effect later.
@@ -256,8 +256,8 @@ impl SharePartition {
         self.has_lone_records.load(Relaxed)
     }
 
-    /// Returns the closes and the offset of the suspect that a member could get now.
-    pub(crate) fn next_suspect(&self) -> Option<(u8, i64)> {
+    /// Returns the suspect that a member could get now.
+    pub(crate) fn next_suspect(&self) -> Option<Suspect> {
         self.writing_since
             .lock()
             .is_none_or(|since| since.elapsed() < SLOW_WRITE)
@@ -313,7 +313,7 @@ impl SharePartition {
         let mut reader = Reader::new(&source, &config);
         let (mut acquired, news) = (Acquired::default(), self.news(&reader));
         if self.stored.borrow().version >= version
-            && budget.suspect.is_none_or(|(key, _)| key == self.key)
+            && budget.suspect.is_none_or(|only| only.partition == self.key)
             && let Some(permit) = self.work_permit(&source)
         {
             let read = self.with_window(config, |window, rules| {
@@ -322,8 +322,8 @@ impl SharePartition {
                     self.on_demand(window, rules);
                 }
                 let read = acquired.fill(window, &mut reader, &self.recent, holder, budget, rules);
-                if let (Err(_), Some((_, offset))) = (read, budget.suspect) {
-                    window.forget_closes(offset);
+                if let (Err(_), Some(only)) = (read, budget.suspect) {
+                    window.forget_closes(only.offset);
                 }
                 read
             });
@@ -355,7 +355,7 @@ impl Acquired {
         budget: &mut Budget,
         rules: &Rules,
     ) -> Result<(), Kafka> {
-        let suspect = budget.suspect.map(|(_, offset)| offset);
+        let suspect = budget.suspect.map(|only| only.offset);
         let (mut next, mut has_copy) = (suspect.unwrap_or(0), false);
         while budget.records > 0
             && let Some(from) = window.next_wanted(next, rules)

@@ -1,140 +1,132 @@
 //! Gives a suspect only to a member that has no other record, on any node (ADR 29).
 //!
-//! The node of the suspect *claims* the member on all nodes, which then give it nothing else. It repeats that until the member has answered all
-//! its records. A claim ends by itself.
+//! A *suspect* is a record with which several members have closed without answering it. It may have made them fail, or they may only have
+//! fetched it ahead. If a member that has nothing else closes, too, the record is the cause, and loses a try.
+//!
+//! So with each fetch of a member, the node of the suspect *claims* that member on all nodes (`claims.rs`). They give it no more records, and
+//! report its [`Activity`]. [`Isolation`] follows these reports until the member can get the suspect.
 
-use std::{
-    collections::{HashMap, VecDeque},
-    sync::atomic::Ordering::Relaxed,
-    time::Duration,
-};
+use std::{collections::VecDeque, sync::atomic::Ordering::Relaxed, time::Duration};
 
 use common::units::PartitionKey;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-use super::{MemberKey, Session, Sessions};
-use crate::{queries::Query, share_partition::SharePartition, window::Budget};
+use super::{
+    MemberKey, Session, Sessions,
+    claims::{Claim, ClaimResult},
+};
+use crate::{
+    queries::Query,
+    share_partition::SharePartition,
+    window::{Budget, OnlyRecord},
+};
 
-/// Within this time, a program has the suspect, so that later records cannot pass it.
-const CLAIM_DURATION: Duration = Duration::from_secs(1);
 /// A member that has had records may be about to close, with a fetch still open. It must wait so long for a suspect.
 const IDLE_TIME: Duration = Duration::from_secs(3);
-/// So many closed sessions are remembered. Their members are about to close on the other nodes.
-const CLOSED_MAX: usize = 1_000;
+/// So many ended sessions are remembered.
+const ENDED_MAX: usize = 1_000;
 /// How often a waiting fetch repeats its claim, or looks whether that of another node has ended.
 const CLAIM_INTERVAL: Duration = Duration::from_millis(100);
 
-/// The claim of a node for a member. The greater one wins.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) struct Claim {
-    /// The closes of its suspect.
-    closes: u8,
-    node: i32,
-}
-
-/// Knows members that may have no session here.
-#[derive(Debug, Default)]
-pub(super) struct Claims {
-    /// The claim for each member, with its end.
-    current: Mutex<HashMap<MemberKey, (Claim, Instant)>>,
-    /// The members whose sessions have ended. The latest are first.
-    closed: Mutex<VecDeque<MemberKey>>,
-}
-
-impl Claims {
-    pub(super) fn on_end(&self, member: &MemberKey) {
-        let mut closed = self.closed.lock();
-        closed.push_front(member.clone());
-        closed.truncate(CLOSED_MAX);
-    }
-
-    /// Sets or renews a claim. Returns false if another node has a greater one.
-    fn set(&self, member: &MemberKey, claim: Claim) -> bool {
-        let (mut all, now) = (self.current.lock(), Instant::now());
-        if !all.contains_key(member) {
-            all.retain(|_, (_, end)| *end > now);
-        }
-        let wins = all
-            .get(member)
-            .is_none_or(|(other, end)| *end <= now || other.node == claim.node || *other < claim);
-        if wins {
-            all.insert(member.clone(), (claim, now + CLAIM_DURATION));
-        }
-        wins
-    }
-
-    /// Returns the node that has claimed a member.
-    fn node_of(&self, member: &MemberKey) -> Option<i32> {
-        let (claim, end) = *self.current.lock().get(member)?;
-        (end > Instant::now()).then_some(claim.node)
-    }
-}
-
-/// The state of a member on a node. In the cluster, it is the highest.
+/// The state of a member on a node. In the cluster, it is the last of these that any node reports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) enum Activity {
-    /// It has had no record.
+    /// The member has had no record.
     New,
+    /// The member has answered all its records, or its session has ended.
     Idle,
-    /// It has records, or another node has claimed it.
+    /// The member has records, or another node has claimed it.
     Busy,
 }
 
-/// The wait of a suspect until a member has answered its other records.
-#[derive(Debug)]
-pub(super) struct Drain {
-    since: Instant,
-    /// The first claim that found the member without records. It can have answered just before.
-    idle_since: Option<Instant>,
+/// How far this node is with isolating a member.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Isolation {
+    /// No suspect waits for the member.
+    #[default]
+    NotBegun,
+    /// The member gets no more records, and still has to answer some.
+    Answering { claimed_at: Instant },
+    /// The member has no records. It may have answered its last one just before it closes, so the suspect waits for [`IDLE_TIME`].
+    Resting {
+        claimed_at: Instant,
+        idle_since: Instant,
+    },
 }
 
-impl Drain {
-    fn new(now: Instant) -> Self {
-        Self {
-            since: now,
-            idle_since: None,
+impl Isolation {
+    /// Returns the state after the nodes have reported this activity.
+    fn after(self, activity: Activity, now: Instant) -> Self {
+        let claimed_at = match self {
+            Self::NotBegun => now,
+            Self::Answering { claimed_at } | Self::Resting { claimed_at, .. } => claimed_at,
+        };
+        match (self, activity) {
+            (Self::Resting { .. }, Activity::Idle | Activity::New) => self,
+            (_, Activity::Idle) => Self::Resting {
+                claimed_at,
+                idle_since: now,
+            },
+            (_, Activity::Busy | Activity::New) => Self::Answering { claimed_at },
         }
     }
 
-    /// Notes the result of a claim. Returns whether the member gets the suspect now.
-    fn is_over(&mut self, activity: Activity, now: Instant, lock: Duration) -> bool {
-        match activity {
-            Activity::New => true,
-            Activity::Idle => now >= *self.idle_since.get_or_insert(now) + IDLE_TIME,
-            Activity::Busy => {
-                self.idle_since = None;
-                // Only renewed locks last longer, and they may never end.
-                now >= self.since + lock + IDLE_TIME
-            }
+    /// Returns whether a member with this activity gets the suspect now.
+    fn is_complete(self, activity: Activity, now: Instant, lock: Duration) -> bool {
+        match self {
+            // A member without any record so far has no reason to close.
+            _ if activity == Activity::New => true,
+            Self::NotBegun => false,
+            // Only renewed locks last longer, and they may never end.
+            Self::Answering { claimed_at } => now >= claimed_at + lock + IDLE_TIME,
+            Self::Resting { idle_since, .. } => now >= idle_since + IDLE_TIME,
         }
+    }
+}
+
+/// The members whose sessions have ended here. They are about to close on the other nodes. The latest are first.
+#[derive(Debug, Default)]
+pub(super) struct EndedMembers(Mutex<VecDeque<MemberKey>>);
+
+impl EndedMembers {
+    pub(super) fn add(&self, member: &MemberKey) {
+        let mut ended = self.0.lock();
+        ended.push_front(member.clone());
+        ended.truncate(ENDED_MAX);
+    }
+
+    fn contains(&self, member: &MemberKey) -> bool {
+        self.0.lock().contains(member)
     }
 }
 
 impl Sessions {
-    /// Applies the claim of another node.
+    /// Applies the claim of another node, and returns the activity of the member on this node.
     pub(crate) fn claim(&self, group: &str, member: &str, claim: Claim) -> Activity {
-        let key = (group.into(), member.into());
-        let wins = self.claims.set(&key, claim);
+        let key = MemberKey::new(group, member);
+        let result = self.claims.request(&key, claim);
+        if result == ClaimResult::Refused {
+            return Activity::Busy;
+        }
         let session = self.open.lock().get(&key).cloned();
         match session {
-            _ if !wins => Activity::Busy,
             Some(session) => session.activity(),
-            None if self.claims.closed.lock().contains(&key) => Activity::Idle,
+            None if self.ended_members.contains(&key) => Activity::Idle,
             None => Activity::New,
         }
     }
 
     /// Returns the claim that this node would make for a new member.
     pub(crate) fn next_claim(&self, group: &str) -> Option<Claim> {
-        let (closes, _) = self
+        let suspect = self
             .partitions
             .select(group, SharePartition::has_lone_records)
             .filter_map(|share| share.next_suspect())
             .max()?;
         Some(Claim {
-            closes,
+            closes: suspect.closes,
             node: self.partitions.context.store.registry.node_id(),
         })
     }
@@ -143,48 +135,63 @@ impl Sessions {
 impl Session {
     /// Limits a budget to the next suspect in these partitions, and to nothing while the member has other records.
     pub(super) async fn isolate(&self, keys: &[PartitionKey], budget: &mut Budget) {
-        let (store, (group, member)) = (&self.partitions.context.store, &self.key);
-        // A worker that does only one job must begin with the suspect, also if that node is the slowest.
-        if !self.has_asked.swap(true, Relaxed) {
-            let (claims, _) = store
-                .ask_others::<Option<Claim>>(&Query::NextClaim(group.to_string()))
-                .await;
-            if let Some(claim) = claims.into_iter().flatten().max() {
-                self.claims.set(&self.key, claim);
-            }
+        let is_first_fetch = !self.has_fetched.swap(true, Relaxed);
+        if is_first_fetch {
+            self.learn_claims().await;
         }
+
+        let has_suspects =
+            |share: &SharePartition| share.has_lone_records() && keys.contains(&share.key);
         let suspects = self
             .partitions
-            .select(group, |share| {
-                share.has_lone_records() && keys.contains(&share.key)
-            })
+            .select(&self.key.group, has_suspects)
             .filter_map(|share| Some((share.next_suspect()?, share.key)));
-        let Some(((closes, offset), key)) = suspects.max() else {
-            *self.drain.lock() = None;
+        let Some((suspect, partition)) = suspects.max() else {
+            *self.isolation.lock() = Isolation::NotBegun;
             return;
         };
+
+        let store = &self.partitions.context.store;
         let claim = Claim {
-            closes,
+            closes: suspect.closes,
             node: store.registry.node_id(),
         };
-        let (elsewhere, is_complete) = store
-            .ask_others::<Activity>(&Query::Claim(group.to_string(), member.to_string(), claim))
-            .await;
-        let activity = elsewhere.into_iter().fold(self.activity(), Ord::max);
-        let (wins, now, lock) = (
-            self.claims.set(&self.key, claim),
-            Instant::now(),
-            self.config().lock_duration(),
+        let query = Query::Claim(
+            self.key.group.to_string(),
+            self.key.member.to_string(),
+            claim,
         );
-        let mut drain = self.drain.lock();
-        drain.take_if(|_| !wins);
-        if !drain
-            .get_or_insert(Drain::new(now))
-            .is_over(activity, now, lock)
-        {
+        let (elsewhere, have_all_answered) = store.ask_others::<Activity>(&query).await;
+        let activity = elsewhere.into_iter().fold(self.activity(), Ord::max);
+        let result = self.claims.request(&self.key, claim);
+
+        let now = Instant::now();
+        let lock = self.config().lock_duration();
+        let mut isolation = self.isolation.lock();
+        *isolation = match result {
+            ClaimResult::Granted => isolation.after(activity, now),
+            // The suspect of another node comes first, so the wait for this one begins again.
+            ClaimResult::Refused => Isolation::NotBegun.after(activity, now),
+        };
+        if !isolation.is_complete(activity, now, lock) {
             budget.records = 0;
         }
-        (budget.suspect, budget.is_isolated) = (Some((key, offset)), is_complete);
+        budget.suspect = Some(OnlyRecord {
+            partition,
+            offset: suspect.offset,
+        });
+        budget.is_isolated = have_all_answered;
+    }
+
+    /// Grants the claims that other nodes are about to make. A worker that does only one job must begin with the suspect, also if the node of
+    /// the suspect is the slowest.
+    async fn learn_claims(&self) {
+        let store = &self.partitions.context.store;
+        let query = Query::NextClaim(self.key.group.to_string());
+        let (claims, _) = store.ask_others::<Option<Claim>>(&query).await;
+        if let Some(greatest) = claims.into_iter().flatten().max() {
+            self.claims.request(&self.key, greatest);
+        }
     }
 
     fn activity(&self) -> Activity {
@@ -197,12 +204,13 @@ impl Session {
         }
     }
 
-    /// Returns whether the claim for the member fits a budget: none for other records, and that of this node for a suspect.
+    /// Returns whether the claims for the member let it acquire the records of a budget.
     pub(super) fn may_acquire(&self, budget: &Budget) -> bool {
-        self.claims.node_of(&self.key)
-            == budget
-                .suspect
-                .map(|_| self.partitions.context.store.registry.node_id())
+        let claimed_by = self.claims.node_of(&self.key);
+        match budget.suspect {
+            Some(_) => claimed_by == Some(self.partitions.context.store.registry.node_id()),
+            None => claimed_by.is_none(),
+        }
     }
 
     pub(super) fn is_claimed(&self) -> bool {
@@ -230,28 +238,15 @@ mod tests {
             &[Busy; 7],
         ] {
             let mut now = Instant::now();
-            let mut drain = Drain::new(now);
+            let mut isolation = Isolation::NotBegun;
             for (index, activity) in seen.iter().enumerate() {
+                isolation = isolation.after(*activity, now);
                 assert_eq!(
-                    drain.is_over(*activity, now, 2 * IDLE_TIME),
+                    isolation.is_complete(*activity, now, 2 * IDLE_TIME),
                     index + 1 == seen.len()
                 );
                 now += IDLE_TIME / 2;
             }
         }
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn the_greatest_claim_wins_until_it_ends_or_its_node_lowers_it() {
-        let (claims, member) = (Claims::default(), ("group".into(), "member".into()));
-        let set = |(closes, node)| claims.set(&member, Claim { closes, node });
-        assert_eq!(
-            [(2, 2), (2, 1), (3, 1), (2, 2), (2, 1), (2, 2)].map(set),
-            [true, false, true, false, true, true]
-        );
-        assert_eq!(claims.node_of(&member), Some(2));
-        tokio::time::advance(CLAIM_DURATION).await;
-        assert_eq!(claims.node_of(&member), None);
-        assert!(set((2, 1)));
     }
 }

@@ -1,5 +1,6 @@
 //! Share sessions: the partitions from which a member fetches on this node. Its locks end with its session.
 
+mod claims;
 mod isolation;
 
 use std::{
@@ -23,8 +24,11 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tracing::info;
 
-pub(crate) use self::isolation::Claim;
-use self::isolation::{Claims, Drain};
+pub(crate) use self::claims::Claim;
+use self::{
+    claims::Claims,
+    isolation::{EndedMembers, Isolation},
+};
 use crate::{
     acknowledgement::{self, Ack},
     context::CachedConfig,
@@ -39,13 +43,27 @@ const FETCHES_PER_NODE: usize = 2;
 const WAIT_DIVISOR: u32 = 4;
 
 /// The ids of a group and of its member.
-type MemberKey = (Arc<str>, Arc<str>);
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+struct MemberKey {
+    group: Arc<str>,
+    member: Arc<str>,
+}
+
+impl MemberKey {
+    fn new(group: &str, member: &str) -> Self {
+        Self {
+            group: group.into(),
+            member: member.into(),
+        }
+    }
+}
 
 /// The share sessions of this node.
 #[derive(Debug)]
 pub struct Sessions {
     pub(crate) partitions: Arc<SharePartitions>,
     claims: Arc<Claims>,
+    ended_members: EndedMembers,
     open: Mutex<HashMap<MemberKey, Arc<Session>>>,
     next_holder: AtomicU64,
 }
@@ -65,9 +83,9 @@ pub struct Session {
     fetches: AtomicUsize,
     /// When the member has last got a record.
     acquired_at: Mutex<Option<Instant>>,
-    drain: Mutex<Option<Drain>>,
-    /// Whether the other nodes were asked for their suspects.
-    has_asked: AtomicBool,
+    isolation: Mutex<Isolation>,
+    /// Whether the first fetch has asked the other nodes for their suspects.
+    has_fetched: AtomicBool,
     claims: Arc<Claims>,
     is_closed: AtomicBool,
     partitions: Arc<SharePartitions>,
@@ -89,6 +107,7 @@ impl Sessions {
         Arc::new(Self {
             partitions,
             claims: Arc::default(),
+            ended_members: EndedMembers::default(),
             open: Mutex::default(),
             next_holder: AtomicU64::new(0),
         })
@@ -133,8 +152,8 @@ impl Sessions {
             next_epoch: AtomicI32::new(1),
             fetches: AtomicUsize::new(0),
             acquired_at: Mutex::default(),
-            drain: Mutex::default(),
-            has_asked: AtomicBool::new(false),
+            isolation: Mutex::default(),
+            has_fetched: AtomicBool::new(false),
             claims: Arc::clone(&self.claims),
             is_closed: AtomicBool::new(false),
             partitions: Arc::clone(&self.partitions),
@@ -171,7 +190,7 @@ impl Sessions {
 
     async fn remove_at_end(self: Arc<Self>, session: Arc<Session>) {
         session.ended.cancelled().await;
-        self.claims.on_end(&session.key);
+        self.ended_members.add(&session.key);
         {
             let mut open = self.open.lock();
             match open.get(&session.key) {
@@ -182,7 +201,8 @@ impl Sessions {
         }
         session.end();
         if !session.is_closed.load(Relaxed) {
-            self.partitions.release_all(&session.key.0, session.holder);
+            self.partitions
+                .release_all(&session.key.group, session.holder);
         }
     }
 }
@@ -198,17 +218,14 @@ fn above_half<'a>(mut clients: impl Iterator<Item = &'a str>, max: usize) -> Opt
 }
 
 fn key_of(request: &ShareRequest) -> MemberKey {
-    (
-        request.group.as_str().into(),
-        request.member.as_str().into(),
-    )
+    MemberKey::new(&request.group, &request.member)
 }
 
 impl Session {
     /// Returns the current settings of the group. With a limit for each fetch, a lock also covers the fetches that can be before it in the client.
     pub fn config(&self) -> ShareGroupConfig {
         let context = &self.partitions.context;
-        let mut config = self.config.get(context, &self.key.0);
+        let mut config = self.config.get(context, &self.key.group);
         if config.fetch_max.is_some() {
             let fetches = FETCHES_PER_NODE * context.store.metadata.image().brokers.len().max(1);
             config.lock_ms = config
@@ -247,7 +264,7 @@ impl Session {
             acknowledgement::parse(batches, request.renews).ok_or(Kafka::InvalidRequest)?;
         // A client that closes also releases the records that it has fetched ahead.
         acks.retain(|(_, ack)| !(request.closes() && *ack == Ack::Release));
-        let share = self.partitions.get(&self.key.0, key);
+        let share = self.partitions.get(&self.key.group, key);
         let applied = share.and_then(|share| share.acknowledge(self.holder, &acks, self.config()));
         applied.unwrap_or_else(|| Err(not_acquired(batches.first().map_or(0, |batch| batch.first))))
     }
@@ -287,7 +304,7 @@ impl Session {
     fn has_locks(&self) -> bool {
         let _no_fetch = lock_in_place(&self.fetched);
         self.partitions
-            .of_group(&self.key.0)
+            .of_group(&self.key.group)
             .any(|share| share.has(|window| window.has_locks_of(self.holder)))
     }
 
@@ -310,7 +327,7 @@ impl Session {
             return Err(code);
         }
         let Attached { share, version } = attached.get_or_insert_with(|| {
-            let share = self.partitions.open(&self.key.0, source);
+            let share = self.partitions.open(&self.key.group, source);
             let version = share.with_window(config, |window, _| window.raise_version());
             Attached {
                 share,
@@ -323,7 +340,7 @@ impl Session {
         let result = share.fetch(self.holder, *version, budget, config)?;
         if result.records.is_some() {
             *self.acquired_at.lock() = Some(Instant::now());
-            *self.drain.lock() = None;
+            *self.isolation.lock() = Isolation::NotBegun;
         }
         Ok(result)
     }
@@ -332,7 +349,7 @@ impl Session {
     pub fn close(&self) {
         self.is_closed.store(true, Relaxed);
         self.end();
-        for share in self.partitions.of_group(&self.key.0) {
+        for share in self.partitions.of_group(&self.key.group) {
             let failed = share.with_window(share.config(), |window, rules| {
                 window.close(self.holder, rules)
             });

@@ -19,6 +19,14 @@ pub(super) struct Lone {
     pub(super) is_isolated: bool,
 }
 
+/// A record for which a member must be isolated.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Suspect {
+    /// The members that have closed without answering it.
+    pub(crate) closes: u8,
+    pub(crate) offset: i64,
+}
+
 impl Window {
     /// Takes all locks from a member that closes. Returns the records that lose a try.
     pub(crate) fn close(&mut self, holder: Holder, rules: &Rules) -> Vec<i64> {
@@ -51,17 +59,24 @@ impl Window {
         !self.alone.is_empty()
     }
 
-    /// Returns the closes and the offset of the free suspect with the most.
-    pub(crate) fn next_suspect(&self, rules: &Rules) -> Option<(u8, i64)> {
-        let is_free = |at| {
+    /// Returns the free suspect with the most closes, and the first of several. Returns `None` while no record can be acquired.
+    pub(crate) fn next_suspect(&self, rules: &Rules) -> Option<Suspect> {
+        if rules.config.is_paused || !self.knows_keys() {
+            return None;
+        }
+        let is_free = |offset| {
             self.runs
-                .get(at)
+                .get(offset)
                 .is_some_and(|record| matches!(record.lock, Lock::Free { .. }))
         };
-        let lone = self.alone.iter().map(|(at, lone)| (lone.closes, *at));
-        lone.filter(|(closes, at)| *closes >= SUSPECT_CLOSES && is_free(*at))
-            .min_by_key(|(closes, _)| Reverse(*closes))
-            .filter(|_| !rules.config.is_paused && self.knows_keys())
+        self.alone
+            .iter()
+            .map(|(offset, lone)| Suspect {
+                closes: lone.closes,
+                offset: *offset,
+            })
+            .filter(|suspect| suspect.closes >= SUSPECT_CLOSES && is_free(suspect.offset))
+            .min_by_key(|suspect| Reverse(suspect.closes))
     }
 
     /// Forgets the closes of a suspect that cannot be read, so that members do not wait for it.

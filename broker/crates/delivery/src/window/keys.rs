@@ -8,9 +8,36 @@ use smallvec::SmallVec;
 /// The hash of a key. Keys with the same one only wait for each other.
 pub(crate) type KeyHash = u64;
 
+/// Whether the key of an unfinished record lets members get it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Place {
+    /// The record has one of the places of its key, or it has no key.
+    Granted,
+    /// Other records have all places of its key.
+    Blocked,
+    /// Its key must be read first: the window was loaded, the limit has changed, or the record was redriven.
+    KeyUnknown,
+}
+
+/// The place of a finished record. It stays taken until the commit, because a new leader would deliver that record again.
+#[derive(Clone, Copy, Debug)]
+struct LeftPlace {
+    key: KeyHash,
+    /// The version of the window in which the record is finished.
+    version: u64,
+}
+
+/// The blocked records of one key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Backlog {
+    pub(crate) records: usize,
+    pub(crate) last_offset: i64,
+}
+
+/// The unfinished records of one key.
 #[derive(Debug, Default)]
 struct Queue {
-    /// The places that are taken.
+    /// The places that are taken, by unfinished records or as a [`LeftPlace`].
     taken: usize,
     /// The unfinished records that have a place.
     placed: SmallVec<[i64; 2]>,
@@ -18,6 +45,14 @@ struct Queue {
     blocked: VecDeque<i64>,
 }
 
+impl Queue {
+    fn block(&mut self, offset: i64) {
+        let index = self.blocked.partition_point(|other| *other < offset);
+        self.blocked.insert(index, offset);
+    }
+}
+
+/// The places of all keys that have unfinished records.
 #[derive(Debug, Default)]
 pub(super) struct Keys {
     /// The places of each key; 0 if keys do not matter.
@@ -29,37 +64,51 @@ pub(super) struct Keys {
     key_of: HashMap<i64, KeyHash>,
     queues: HashMap<KeyHash, Queue>,
     /// The places that become free with the commit of a version, ascending.
-    left: VecDeque<(u64, KeyHash)>,
+    left: VecDeque<LeftPlace>,
 }
 
 impl Keys {
-    /// Adds a record. Returns whether it has a place.
-    pub(super) fn add(&mut self, offset: i64, key: KeyHash) -> bool {
+    /// Adds a record, and gives it a place if its key has a free one.
+    pub(super) fn add(&mut self, offset: i64, key: Option<KeyHash>) -> Place {
+        let Some(key) = key else {
+            return Place::Granted;
+        };
         self.key_of.insert(offset, key);
         let queue = self.queues.entry(key).or_default();
         if queue.taken < self.limit {
             queue.taken += 1;
             queue.placed.push(offset);
-            return true;
+            Place::Granted
+        } else {
+            queue.block(offset);
+            Place::Blocked
         }
-        let index = queue.blocked.partition_point(|other| *other < offset);
-        queue.blocked.insert(index, offset);
-        false
+    }
+
+    /// Returns whether a record has a place.
+    pub(super) fn place_of(&self, offset: i64) -> Place {
+        let is_blocked = |queue: &Queue| queue.blocked.binary_search(&offset).is_ok();
+        if self.unread.contains(&offset) {
+            Place::KeyUnknown
+        } else if self.queue_of(offset).is_some_and(is_blocked) {
+            Place::Blocked
+        } else {
+            Place::Granted
+        }
     }
 
     /// Returns whether a record has no place, or may have none.
     pub(super) fn blocks(&self, offset: i64) -> bool {
-        let queue = self
-            .key_of
-            .get(&offset)
-            .and_then(|key| self.queues.get(key));
-        queue.is_some_and(|queue| queue.blocked.binary_search(&offset).is_ok())
-            || self.unread.contains(&offset)
+        self.place_of(offset) != Place::Granted
+    }
+
+    fn queue_of(&self, offset: i64) -> Option<&Queue> {
+        self.queues.get(self.key_of.get(&offset)?)
     }
 
     /// Returns the later records with the key of a record that have a place.
     pub(super) fn placed_behind(&self, offset: i64) -> impl Iterator<Item = i64> {
-        let queue = (self.key_of.get(&offset)).and_then(|key| self.queues.get(key));
+        let queue = self.queue_of(offset);
         let placed = queue.into_iter().flat_map(|queue| &queue.placed).copied();
         placed.filter(move |other| *other > offset)
     }
@@ -74,24 +123,27 @@ impl Keys {
             .filter(|first| *first < offset)?;
         *queue.placed.iter_mut().find(|placed| **placed == offset)? = earlier;
         queue.blocked.pop_front();
-        let index = queue.blocked.partition_point(|other| *other < offset);
-        queue.blocked.insert(index, offset);
+        queue.block(offset);
         Some(earlier)
     }
 
-    /// Removes a record. Its place stays taken until `version` is committed: a new leader would deliver it again.
+    /// Removes a record that is finished in this version of the window.
     pub(super) fn remove(&mut self, offset: i64, version: u64) {
-        if self.unread.remove(&offset) {
+        let was_unread = self.unread.remove(&offset);
+        if was_unread {
             self.since = version;
-        } else if let Some(key) = self.key_of.remove(&offset)
-            && let Some(queue) = self.queues.get_mut(&key)
-        {
-            if let Ok(index) = queue.blocked.binary_search(&offset) {
-                queue.blocked.remove(index);
-            } else {
-                queue.placed.retain(|other| *other != offset);
-                self.left.push_back((version, key));
-            }
+            return;
+        }
+        let key = self.key_of.remove(&offset);
+        let Some(key) = key else { return };
+        let Some(queue) = self.queues.get_mut(&key) else {
+            return;
+        };
+        if let Ok(index) = queue.blocked.binary_search(&offset) {
+            queue.blocked.remove(index);
+        } else {
+            queue.placed.retain(|other| *other != offset);
+            self.left.push_back(LeftPlace { key, version });
         }
     }
 
@@ -100,8 +152,8 @@ impl Keys {
         let mut placed = Vec::new();
         let count = self
             .left
-            .partition_point(|(version, _)| *version <= committed);
-        for (_, key) in self.left.drain(..count) {
+            .partition_point(|place| place.version <= committed);
+        for LeftPlace { key, .. } in self.left.drain(..count) {
             let Some(queue) = self.queues.get_mut(&key) else {
                 continue;
             };
@@ -118,11 +170,14 @@ impl Keys {
         placed
     }
 
-    /// Returns the number of blocked records of the key with the most, and the last of them.
-    pub(super) fn longest_queue(&self) -> Option<(usize, i64)> {
-        let queues = self.queues.values();
-        queues
-            .filter_map(|queue| Some((queue.blocked.len(), *queue.blocked.back()?)))
-            .max()
+    /// Returns the blocked records of the key that has the most.
+    pub(super) fn longest_backlog(&self) -> Option<Backlog> {
+        let backlogs = self.queues.values().filter_map(|queue| {
+            Some(Backlog {
+                records: queue.blocked.len(),
+                last_offset: *queue.blocked.back()?,
+            })
+        });
+        backlogs.max()
     }
 }

@@ -30,7 +30,13 @@ use common::units::PartitionKey;
 use coordinators::group::Refused;
 use kafka_compat::protocol::error::ResponseError as Kafka;
 
-pub(crate) use self::{control::Source, order::BatchKeys, rules::Rules};
+pub(crate) use self::{
+    closing::Suspect,
+    control::Source,
+    keys::Backlog,
+    order::{BatchKeys, RecordKey},
+    rules::Rules,
+};
 pub use self::{
     control::{RecordState, RedriveOutcome, Unfinished},
     runs::Holder,
@@ -64,9 +70,16 @@ pub struct Budget {
     /// Whether a subscription works on other records, so that it gets none that must run alone.
     pub is_busy: bool,
     /// The only record that may be acquired.
-    pub suspect: Option<(PartitionKey, i64)>,
+    pub suspect: Option<OnlyRecord>,
     /// Whether all nodes give the member no other record.
     pub is_isolated: bool,
+}
+
+/// The record to which a budget is limited.
+#[derive(Clone, Copy, Debug)]
+pub struct OnlyRecord {
+    pub(crate) partition: PartitionKey,
+    pub(crate) offset: i64,
 }
 
 /// Numbers of records that the metrics do not have yet.

@@ -1,11 +1,18 @@
-//! Keeps the order of each key (ADR 27). A record without a place is *blocked*. Most get one soon, so they are only listed as *read ahead*.
-//! When a member finds no record, they are parked, as due but not offered, and more keys are read.
+//! Keeps the order of each key (ADR 27). A key has `chronos.share.key.concurrency` places, and members get only records that have a [`Place`].
+//!
+//! ```text
+//! new ──its key has a free place───────────────────────────────> placed ──finished, committed──> the place goes to the next record
+//!  └──it has none──> read ahead ──a member finds no record──> parked   ^
+//!                        └───────────────────────────────────────┴──────┘ a place becomes free
+//! ```
+//! Most blocked records get a place soon, and parking them would write a page. So they are first only listed as *read ahead*. Parking them
+//! makes space to read the keys of later records. They are parked as due, but are not offered.
 
 use std::{mem::take, ops::Range};
 
 use super::{
     ALL, Rules, Window,
-    keys::{KeyHash, Keys},
+    keys::{Backlog, KeyHash, Keys, Place},
     runs::{Lock, Record},
 };
 use crate::state::ParkedRecord;
@@ -25,14 +32,28 @@ pub(super) fn ranges(offsets: &[i64]) -> impl Iterator<Item = Range<i64>> {
 pub(crate) struct BatchKeys {
     /// The offsets that have no other records than these.
     pub(crate) span: Range<i64>,
-    /// The offsets and the keys of the records, ascending.
-    pub(crate) records: Vec<(i64, Option<KeyHash>)>,
+    /// The keys of the records, ascending.
+    pub(crate) records: Vec<RecordKey>,
+}
+
+/// The key of a record.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct RecordKey {
+    pub(crate) offset: i64,
+    /// `None` if the record has no key.
+    pub(crate) key: Option<KeyHash>,
 }
 
 impl BatchKeys {
-    fn starting_at(&self, from: i64) -> impl Iterator<Item = (i64, Option<KeyHash>)> {
-        let first = self.records.partition_point(|(offset, _)| *offset < from);
+    fn starting_at(&self, from: i64) -> impl Iterator<Item = RecordKey> {
+        let first = self.records.partition_point(|record| record.offset < from);
         self.records.iter().skip(first).copied()
+    }
+
+    /// Returns the key of a record; `None` if it has none, or the batch lacks the record.
+    fn key_at(&self, offset: i64) -> Option<KeyHash> {
+        let record = self.starting_at(offset).next()?;
+        record.key.filter(|_| record.offset == offset)
     }
 }
 
@@ -54,7 +75,8 @@ impl Window {
         let ahead = take(&mut self.ahead);
         self.begin(&ahead);
         self.keys = Keys::default();
-        (self.keys.limit, self.keys.since) = (limit, self.raise_version());
+        self.keys.limit = limit;
+        self.keys.since = self.raise_version();
         let parked: Vec<_> = self.parked.offsets(0).collect();
         if limit == 0 {
             self.full_of_key = None;
@@ -88,17 +110,13 @@ impl Window {
 
     /// Gives the places that a commit frees to the next records.
     pub(super) fn pass_places(&mut self, committed: u64) {
-        let mut placed = self.keys.on_commit(committed);
-        let mut unparked = Vec::with_capacity(placed.len());
-        let mut next = placed.iter().peekable();
-        unparked.extend(self.ahead.extract_if(.., |offset| {
-            while next.next_if(|at| **at < *offset).is_some() {}
-            next.peek().is_some_and(|at| **at == *offset)
-        }));
-        self.begin(&unparked);
-        if unparked.len() < placed.len() {
-            placed.retain(|offset| unparked.binary_search(offset).is_err());
-            for offset in placed {
+        let placed = self.keys.on_commit(committed);
+        let is_placed = |offset: &mut i64| placed.binary_search(offset).is_ok();
+        let were_ahead: Vec<_> = self.ahead.extract_if(.., is_placed).collect();
+        self.begin(&were_ahead);
+        for offset in placed {
+            let is_parked = were_ahead.binary_search(&offset).is_err();
+            if is_parked {
                 self.unblock(offset);
             }
         }
@@ -130,23 +148,27 @@ impl Window {
             && batch.span.contains(&offset)
             && self.copy_of(offset).is_some() == is_copy
         {
-            if !self.keys.unread.remove(&offset) {
-                return self.begin_keyed(batch, rules);
+            if self.keys.place_of(offset) == Place::KeyUnknown {
+                // A removed record has no key. The next fetch gives it up.
+                self.learn_key_of_begun(offset, batch.key_at(offset), rules);
+            } else {
+                self.begin_keyed(batch, rules);
+                return;
             }
-            // A removed record has no key. The next fetch gives it up.
-            let key = batch
-                .starting_at(offset)
-                .next()
-                .filter(|(at, _)| *at == offset)
-                .and_then(|(_, key)| key);
-            if key.is_some_and(|key| !self.keys.add(offset, key)) {
-                let later = self.keys.placed_behind(offset);
-                if let Some(waiting) = later.filter(|at| !self.is_acquired(*at)).max() {
-                    self.give_way(waiting, rules);
-                }
-            }
-            self.follow_place(offset, rules);
         }
+    }
+
+    /// Learns the key of a record that the window already has.
+    fn learn_key_of_begun(&mut self, offset: i64, key: Option<KeyHash>, rules: &Rules) {
+        self.keys.unread.remove(&offset);
+        let place = self.keys.add(offset, key);
+        if place == Place::Blocked {
+            let later = self.keys.placed_behind(offset);
+            if let Some(waiting) = later.filter(|at| !self.is_acquired(*at)).max() {
+                self.give_way(waiting, rules);
+            }
+        }
+        self.follow_place(offset, rules);
     }
 
     fn is_acquired(&self, offset: i64) -> bool {
@@ -155,7 +177,8 @@ impl Window {
 
     /// Lets a record that does not run give its place to an earlier one of its key. Only a redriven record can be earlier.
     pub(super) fn give_way(&mut self, offset: i64, rules: &Rules) {
-        if let Some(earlier) = self.keys.pass_to_earlier(offset) {
+        let earlier = self.keys.pass_to_earlier(offset);
+        if let Some(earlier) = earlier {
             self.follow_place(offset, rules);
             self.follow_place(earlier, rules);
         }
@@ -174,22 +197,24 @@ impl Window {
 
     /// Begins the new records of a batch while there is space.
     fn begin_keyed(&mut self, batch: &BatchKeys, rules: &Rules) {
-        let (mut placed, mut records) = (Vec::new(), batch.starting_at(self.end));
+        let mut placed = Vec::new();
+        let mut records = batch.starting_at(self.end).peekable();
         let parkable = rules
             .config
             .parked_max
             .saturating_sub(self.parked.len() + self.ahead.len());
         let space = usize::try_from(self.space(rules)).unwrap_or(0);
-        for (offset, key) in records.by_ref().take(space.min(parkable)) {
+        for RecordKey { offset, key } in records.by_ref().take(space.min(parkable)) {
             self.end = offset + 1;
-            if key.is_none_or(|key| self.keys.add(offset, key)) {
+            let place = self.keys.add(offset, key);
+            if place == Place::Granted {
                 placed.push(offset);
             } else {
                 self.ahead.push(offset);
             }
         }
         self.begin(&placed);
-        if records.next().is_none() {
+        if records.peek().is_none() {
             self.skip_to(batch.span.end);
         }
     }
@@ -212,15 +237,22 @@ impl Window {
         }
     }
 
-    /// Returns the number of blocked records of the key with the most, and one of them, if no more records can be parked.
-    pub(crate) fn longest_queue(&self, rules: &Rules) -> Option<(usize, i64)> {
-        (self.parked.len() >= rules.config.parked_max).then(|| self.keys.longest_queue())?
+    /// Returns the blocked records of the key that has the most, if no more records can be parked.
+    pub(crate) fn longest_backlog(&self, rules: &Rules) -> Option<Backlog> {
+        if self.parked.len() < rules.config.parked_max {
+            return None;
+        }
+        self.keys.longest_backlog()
     }
 
     /// Sets the text that names that key. Returns whether the partition has just become full.
     pub(crate) fn set_full_of_key(&mut self, text: Option<String>) -> bool {
         let text = text.filter(|_| self.is_ordered());
-        self.version += u64::from(text != self.full_of_key);
-        std::mem::replace(&mut self.full_of_key, text).is_none() && self.full_of_key.is_some()
+        let has_become_full = self.full_of_key.is_none() && text.is_some();
+        if text != self.full_of_key {
+            self.full_of_key = text;
+            self.raise_version();
+        }
+        has_become_full
     }
 }

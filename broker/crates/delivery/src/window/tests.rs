@@ -207,7 +207,23 @@ fn the_late_answer_of_a_try_does_not_reach_the_next_one() {
 #[test]
 fn a_close_costs_a_try_only_if_the_member_was_isolated() {
     let (mut window, rules) = (at(0), parking(0));
-    for (end, suspect) in [(3, None), (1, Some((2, 0))), (1, Some((3, 0)))] {
+    for (end, suspect) in [
+        (3, None),
+        (
+            1,
+            Some(Suspect {
+                closes: 2,
+                offset: 0,
+            }),
+        ),
+        (
+            1,
+            Some(Suspect {
+                closes: 3,
+                offset: 0,
+            }),
+        ),
+    ] {
         assert_eq!(fetch(&mut window, 0..3), [(0..end, 1)]);
         assert!(window.close(A, &rules).is_empty());
         assert_eq!(window.next_suspect(&rules), suspect);
@@ -225,7 +241,13 @@ fn a_close_costs_a_try_only_if_the_member_was_isolated() {
     assert_eq!(window.next_suspect(&rules), None);
     assert_eq!(fetch(&mut window, 0..3), [(1..2, 1)]);
     assert_eq!(window.close(A, &rules), [0]);
-    assert_eq!(window.next_suspect(&rules), Some((4, 0)));
+    assert_eq!(
+        window.next_suspect(&rules),
+        Some(Suspect {
+            closes: 4,
+            offset: 0
+        })
+    );
 }
 
 #[test]
@@ -236,7 +258,12 @@ fn blocked_records_are_parked_only_when_a_member_finds_none() {
     window.learn(
         &BatchKeys {
             span: 0..99,
-            records: (0..99).map(|at| (at, Some(7))).collect(),
+            records: (0..99)
+                .map(|offset| RecordKey {
+                    offset,
+                    key: Some(7),
+                })
+                .collect(),
         },
         false,
         &rules,
@@ -291,7 +318,12 @@ fn a_busy_subscription_gets_a_last_try_unless_the_try_before_had_no_answer() {
 fn a_redriven_record_goes_before_a_later_one_of_its_key_that_does_not_run() {
     let keys = BatchKeys {
         span: 0..2,
-        records: vec![(0, Some(7)), (1, Some(7))],
+        records: [0, 1]
+            .map(|offset| RecordKey {
+                offset,
+                key: Some(7),
+            })
+            .into(),
     };
     let next = |window: &mut Window, now| {
         window.learn(&keys, false, &parking(now));

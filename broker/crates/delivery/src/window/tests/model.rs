@@ -103,7 +103,10 @@ impl Model {
                 .log
                 .iter()
                 .filter(|at| span.contains(at))
-                .map(|at| (*at, key_of(*at)))
+                .map(|at| RecordKey {
+                    offset: *at,
+                    key: key_of(*at),
+                })
                 .collect();
             self.window
                 .learn(&BatchKeys { span, records }, false, &rules);

@@ -17,6 +17,7 @@ mod generation;
 mod restore;
 mod round;
 mod scrub;
+mod stages;
 #[cfg(test)]
 mod tests;
 mod upload;

@@ -1,4 +1,4 @@
-//! The controller's side of a round. The order of its steps makes a point consistent (ADR 32).
+//! The controller's side of a round: it lets all nodes take the [`Stages`], and writes the point.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -19,6 +19,7 @@ use crate::{
     cuts::{Node, STEP_TIMEOUT, Step, name_partitions},
     format::{Point, StoredMetadata, VERSION},
     generation::Generation,
+    stages::{Source, Stage, Stages},
     upload::{UPLOAD_TIME, Uploaded},
 };
 
@@ -34,8 +35,7 @@ struct Round<'a> {
     node: &'a Arc<Node>,
     id: Uuid,
     image: Arc<Image>,
-    /// The reasons why the point is partial: the first one of each node, and one that concerns no node.
-    problems: BTreeMap<Option<i32>, String>,
+    stages: Stages,
 }
 
 /// Returns the leader and the leader epoch of each partition of some topics.
@@ -56,6 +56,22 @@ fn leaders(
         })
     });
     all.collect()
+}
+
+/// Returns what a node does in a stage.
+fn step_of_stage(image: &Image, stage: Stage, node: i32) -> Step {
+    let cut = |is_wanted: fn(&Topic) -> bool| {
+        let partitions = leaders(image, is_wanted).into_iter();
+        let led = partitions.filter(|(_, (leader, _))| *leader == Some(node));
+        Step::Cut(led.map(|(key, (_, epoch))| (key, epoch)).collect())
+    };
+    match stage {
+        Stage::Begin => Step::Begin(image.version),
+        Stage::Pause => Step::Pause,
+        Stage::CutGroups => cut(|topic| topic.internal && topic.name != TRANSACTION_STATE),
+        Stage::CutTopics => cut(|topic| !topic.internal && topic.name != TRANSACTION_STATE),
+        Stage::Resume => Step::Resume,
+    }
 }
 
 /// Returns the problem of the partitions without a live leader.
@@ -108,46 +124,28 @@ async fn call(node: Arc<Node>, id: i32, round: Uuid, step: Step) -> anyhow::Resu
 impl<'a> Round<'a> {
     async fn cut(node: &'a Arc<Node>) -> anyhow::Result<Self> {
         let image = latest_image(node).await?;
+        let needs_pause = [TRANSACTION_STATE, SHARE_GROUP_STATE]
+            .iter()
+            .any(|name| image.topics.contains_key(*name));
         let mut round = Self {
             node,
             id: Uuid::new_v4(),
-            problems: leaderless(&image)
-                .map(|why| (None, why))
-                .into_iter()
-                .collect(),
             image: Arc::clone(&image),
+            stages: Stages::new(needs_pause),
         };
-        round.on_all(|_| Step::Begin(image.version)).await;
-        let pauses = round.problems.is_empty()
-            && [TRANSACTION_STATE, SHARE_GROUP_STATE]
-                .iter()
-                .any(|name| image.topics.contains_key(*name));
-        if pauses {
-            round.on_all(|_| Step::Pause).await;
+        if let Some(why) = leaderless(&image) {
+            round.stages.note(Source::Cluster, &why);
         }
-        // Groups come first, so that none is ahead of its topics.
-        for internal in [true, false] {
-            let partitions = leaders(&image, |topic| {
-                topic.internal == internal && topic.name != TRANSACTION_STATE
-            });
-            let led_by = |node| {
-                partitions
-                    .iter()
-                    .filter_map(|(key, (leader, epoch))| {
-                        (*leader == Some(node)).then_some((*key, *epoch))
-                    })
-                    .collect()
-            };
-            round.on_all(|node| Step::Cut(led_by(node))).await;
-        }
-        if pauses {
-            round.on_all(|_| Step::Resume).await;
+        while let Some(stage) = round.stages.next() {
+            round
+                .on_all(|node| step_of_stage(&image, stage, node))
+                .await;
+            round.stages.finish(stage);
         }
         if leaders(&*latest_image(node).await?, |_| true) != leaders(&image, |_| true) {
             round
-                .problems
-                .entry(None)
-                .or_insert_with(|| "partitions or their leaders keep changing".into());
+                .stages
+                .note(Source::Cluster, "partitions or their leaders keep changing");
         }
         Ok(round)
     }
@@ -168,25 +166,10 @@ impl<'a> Round<'a> {
         for (id, result) in ids.into_iter().zip(join_all(calls).await) {
             match result.map_err(Error::new).flatten() {
                 Ok(uploaded) => results.push((id, uploaded)),
-                Err(error) => self.note(id, &format!("{error:#}")),
+                Err(error) => self.stages.note(Source::Node(id), &format!("{error:#}")),
             }
         }
         results
-    }
-
-    fn note(&mut self, node: i32, why: &str) {
-        let first = self.problems.entry(Some(node));
-        first.or_insert_with(|| format!("node {node}: {why}"));
-    }
-
-    /// Returns why the point is partial.
-    fn problem(&self) -> Option<String> {
-        let all = self
-            .problems
-            .values()
-            .map(String::as_str)
-            .collect::<Vec<_>>();
-        (!all.is_empty()).then(|| all.join("; "))
     }
 }
 
@@ -245,7 +228,9 @@ async fn add_point(
 ) -> anyhow::Result<bool> {
     let mut round = Round::cut(node).await?;
     for _ in 1..ATTEMPTS {
-        let Some(why) = round.problem() else { break };
+        let Some(why) = round.stages.problem() else {
+            break;
+        };
         debug!(why, "the backup cuts the logs again");
         sleep(RETRY_AFTER).await;
         round = Round::cut(node).await?;
@@ -288,11 +273,11 @@ async fn add_point(
         if let Some(pack) = uploaded.packs.last()
             && !bucket.has(&name.pack(pack)).await?
         {
-            round.note(id, "its uploads are not in the controller's backup; all nodes need the same bucket, or a shared folder");
+            round.stages.note(Source::Node(id), "its uploads are not in the controller's backup; all nodes need the same bucket, or a shared folder");
             continue;
         }
         if let Some(why) = uploaded.problem {
-            round.note(id, &why);
+            round.stages.note(Source::Node(id), &why);
         }
         if uploaded.is_behind {
             behind = Some(format!(
@@ -302,7 +287,7 @@ async fn add_point(
         point.chains.extend(uploaded.chains);
         point.packs.extend(uploaded.packs);
     }
-    point.problem = round.problem().or(behind.clone());
+    point.problem = round.stages.problem().or(behind.clone());
     debug!(
         point = point.name,
         packs = point.packs.len(),

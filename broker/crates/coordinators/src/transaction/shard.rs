@@ -195,9 +195,14 @@ impl TransactionShard {
     /// Timeouts are never removed here, because writing the record may fail on a full disk. If there is no open
     /// transaction, a timeout does nothing.
     fn change<R>(&mut self, id: &str, next: &Transaction, reply: R, now: Now) -> Decision<R> {
-        let is_open = self.ids.get(id).is_some_and(|t| t.state == State::Ongoing);
+        let state = self.ids.get(id).map_or(State::Empty, |known| known.state);
+        assert!(
+            state.may_become(next.state),
+            "a transaction cannot change from {state:?} to {:?}",
+            next.state
+        );
         // Adding partitions to an open transaction does not extend its timeout.
-        if !is_open {
+        if state != State::Ongoing {
             self.set_timeout(id, next, now);
         }
         // The previous epoch is not in the log. Only a producer that repeats a request needs it.
@@ -257,6 +262,40 @@ impl TransactionShard {
         self.deadlines
             .set(Deadline::Expire, now.steady.saturating_add(every));
         Decided::write(records, ())
+    }
+
+    /// Panics if an id breaks a rule that holds between any two requests.
+    #[cfg(test)]
+    pub(super) fn assert_invariants(&self) {
+        for (id, known) in &self.ids {
+            if known.ending().is_none() {
+                assert_eq!(
+                    known.next_producer_id,
+                    state::NO_PRODUCER_ID,
+                    "{id} reserves a producer id only while its transaction ends"
+                );
+            }
+            match known.state {
+                State::Empty | State::CompleteCommit | State::CompleteAbort => {
+                    assert!(
+                        known.partitions.is_empty(),
+                        "{id} has no transaction, so no partition waits for its marker"
+                    );
+                }
+                State::Ongoing => {
+                    assert!(
+                        known.epoch < i16::MAX,
+                        "{id} has an epoch left to fence its producer"
+                    );
+                    let times_out = self.deadlines.is_set(&Deadline::Timeout(id.clone()));
+                    assert!(
+                        times_out || known.timeout_ms == i32::MAX,
+                        "the open transaction of {id} has a deadline"
+                    );
+                }
+                State::PrepareCommit | State::PrepareAbort => {}
+            }
+        }
     }
 }
 

@@ -68,6 +68,22 @@ impl State {
         matches!(self, Self::PrepareCommit | Self::PrepareAbort)
     }
 
+    /// Returns whether an id in this state can change to `next`. A transaction that is decided ends in no other way.
+    pub(super) fn may_become(self, next: Self) -> bool {
+        match self {
+            // An abort without a transaction fences the producer.
+            Self::Empty | Self::CompleteCommit | Self::CompleteAbort => {
+                matches!(next, Self::Empty | Self::Ongoing | Self::PrepareAbort)
+            }
+            Self::Ongoing => matches!(
+                next,
+                Self::Ongoing | Self::PrepareCommit | Self::PrepareAbort
+            ),
+            Self::PrepareCommit => next == Self::CompleteCommit,
+            Self::PrepareAbort => next == Self::CompleteAbort,
+        }
+    }
+
     pub(super) fn prepare(kind: MarkerKind) -> Self {
         match kind {
             MarkerKind::Commit => Self::PrepareCommit,

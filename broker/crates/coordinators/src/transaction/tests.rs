@@ -2,6 +2,7 @@
 
 use common::units::{Producer, TimestampMs};
 use kafka_compat::protocol::error::ResponseError as Kafka;
+use proptest::prelude::*;
 use settings::{Config, LiveConfig, load};
 use storage::control::MarkerKind;
 use tokio::sync::mpsc;
@@ -9,10 +10,11 @@ use tokio::sync::mpsc;
 use super::{
     Ending, Partitions, State, TransactionShard,
     ending::EndRequest,
+    record,
     shard::{AfterCommit, MayNeedId},
-    state::InitRequest,
+    state::{InitRequest, tests::at},
 };
-use crate::{Decided, Now, testing};
+use crate::{Decided, Now, Shard, testing};
 
 const ID: &str = "id";
 const TIMEOUT_MS: i32 = 8_000;
@@ -43,12 +45,15 @@ impl World {
 
     fn perform<R>(&mut self, decided: Decided<R, AfterCommit>) -> R {
         let world = (self.now, self.is_disk_full);
-        testing::perform(&mut self.shard, &mut Vec::new(), world, decided)
+        let reply = testing::perform(&mut self.shard, &mut Vec::new(), world, decided);
+        self.shard.assert_invariants();
+        reply
     }
 
     fn pass(&mut self, ms: i64) {
         let world = (&mut self.now, self.is_disk_full);
         testing::pass(&mut self.shard, &mut Vec::new(), world, ms);
+        self.shard.assert_invariants();
     }
 
     /// Begins a transaction.
@@ -142,4 +147,105 @@ fn the_timeout_of_a_transaction_that_ended_does_not_abort_the_next_one() {
     assert_eq!(world.state(), State::Ongoing);
     world.pass(5_000);
     assert_eq!(world.state(), State::PrepareAbort);
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Step {
+    /// A producer starts, or continues after an error.
+    Init {
+        is_new: bool,
+    },
+    Add {
+        version: i16,
+    },
+    End {
+        commits: bool,
+        version: i16,
+    },
+    WriteMarkers,
+    Pass(i64),
+    FillDisk(bool),
+}
+
+fn step() -> impl Strategy<Value = Step> {
+    prop_oneof![
+        any::<bool>().prop_map(|is_new| Step::Init { is_new }),
+        (1..=2i16).prop_map(|version| Step::Add { version }),
+        (any::<bool>(), 1..=2i16).prop_map(|(commits, version)| Step::End { commits, version }),
+        Just(Step::WriteMarkers),
+        (0..2 * i64::from(TIMEOUT_MS)).prop_map(Step::Pass),
+        prop::bool::weighted(0.2).prop_map(Step::FillDisk),
+    ]
+}
+
+impl World {
+    /// Takes a step. Requests may be refused.
+    fn take(&mut self, step: Step) {
+        let producer = self.shard.get(ID).unwrap().producer();
+        match step {
+            Step::Init { is_new } => {
+                let request = InitRequest {
+                    timeout_ms: TIMEOUT_MS,
+                    expected: (!is_new).then_some(producer),
+                    fresh_id: Some(producer.id + 1),
+                    first_id_since_recovery: 0,
+                };
+                let decided = self.shard.init(ID, request, self.now);
+                let _reply = self.perform(decided);
+            }
+            Step::Add { version } => {
+                let partitions: Partitions = [("t".to_owned(), [0].into())].into();
+                let decided = self.shard.add(ID, producer, &partitions, version, self.now);
+                let _reply = self.perform(decided);
+            }
+            Step::End { commits, version } => {
+                let kind = if commits {
+                    MarkerKind::Commit
+                } else {
+                    MarkerKind::Abort
+                };
+                let request = EndRequest {
+                    producer,
+                    kind,
+                    version,
+                    fresh_id: Some(producer.id + 1),
+                };
+                let decided = self.shard.end(ID, request, self.now);
+                let _reply = self.perform(decided);
+            }
+            // The coordinator repeats this step until the disk has space.
+            Step::WriteMarkers if self.is_disk_full => {}
+            Step::WriteMarkers => {
+                while let Ok(ending) = self.endings.try_recv() {
+                    let decided = self.shard.complete(&ending, self.now);
+                    self.perform(decided);
+                }
+            }
+            Step::Pass(ms) => self.pass(ms),
+            Step::FillDisk(is_full) => self.is_disk_full = is_full,
+        }
+    }
+}
+
+proptest! {
+    #[test]
+    fn each_transaction_ends_whatever_its_producers_do(steps in prop::collection::vec(step(), 0..60)) {
+        let mut world = World::new();
+        world.open();
+        let quiet = [Step::FillDisk(false), Step::Pass(TIMEOUT_MS.into()), Step::WriteMarkers];
+        for step in steps.into_iter().chain(quiet) {
+            world.take(step);
+        }
+        prop_assert!(matches!(world.state(), State::Empty | State::CompleteCommit | State::CompleteAbort));
+    }
+}
+
+#[test]
+#[should_panic(expected = "the open transaction of id has a deadline")]
+fn the_invariants_notice_a_transaction_that_never_times_out() {
+    let mut world = World::new();
+    world
+        .shard
+        .replay(&record::of(ID, Some(&at(State::Ongoing, 0))));
+    world.shard.assert_invariants();
 }

@@ -180,4 +180,39 @@ impl Keys {
         });
         backlogs.max()
     }
+
+    /// Returns the records whose keys are known or unread.
+    #[cfg(test)]
+    pub(super) fn offsets(&self) -> impl Iterator<Item = i64> {
+        self.key_of.keys().chain(&self.unread).copied()
+    }
+
+    /// Panics if a key has too many places, or leaves one unused.
+    #[cfg(test)]
+    pub(super) fn assert_invariants(&self) {
+        let mut queued = 0;
+        for (key, queue) in &self.queues {
+            let left = self.left.iter().filter(|place| place.key == *key).count();
+            assert_eq!(
+                queue.taken,
+                queue.placed.len() + left,
+                "each taken place has its record"
+            );
+            assert!(
+                queue.taken <= self.limit,
+                "a key has no more places than the limit"
+            );
+            assert!(
+                queue.blocked.is_empty() || queue.taken == self.limit,
+                "a record is blocked only if its key has no free place"
+            );
+            assert!(queue.blocked.iter().is_sorted(), "blocked records ascend");
+            queued += queue.placed.len() + queue.blocked.len();
+        }
+        assert_eq!(
+            queued,
+            self.key_of.len(),
+            "each record with a key is in one queue"
+        );
+    }
 }

@@ -12,6 +12,8 @@
 mod closing;
 mod control;
 mod failures;
+#[cfg(test)]
+mod invariants;
 mod keys;
 mod order;
 mod parked;

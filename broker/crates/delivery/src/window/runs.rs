@@ -147,12 +147,34 @@ impl Runs {
         self.locks.keys().next().copied()
     }
 
+    /// Panics if runs overlap, or if the counts do not fit them.
+    #[cfg(test)]
+    pub(super) fn assert_invariants(&self) {
+        let mut counted = Self::default();
+        let mut last_end = 0;
+        for (end, (start, record)) in &self.by_end {
+            assert!(
+                last_end <= *start && start < end,
+                "each record is in one run"
+            );
+            last_end = *end;
+            counted.count(*record, end - start);
+        }
+        assert_eq!(counted.locks, self.locks, "each lock has its expiry");
+        assert_eq!(counted.records, self.records);
+        assert_eq!(counted.parked_records, self.parked_records);
+    }
+
     fn count(&mut self, record: Record, change: i64) {
         if record.is_parked {
             self.parked_records += change;
         } else {
             self.records += change;
         }
+        assert!(
+            self.records >= 0 && self.parked_records >= 0,
+            "a change of a window lies within one run"
+        );
         if let Lock::Acquired { until, .. } = record.lock {
             match self.locks.entry(until) {
                 Entry::Occupied(count) if count.get() + change == 0 => drop(count.remove()),

@@ -76,7 +76,9 @@ fn budget(records: i64) -> Budget {
 fn fetch(window: &mut Window, batch: Range<i64>) -> Vec<(Range<i64>, i16)> {
     let from = window.next_wanted(0, &rules(0)).unwrap();
     window.observe(from..batch.end, std::slice::from_ref(&batch), &rules(0));
-    window.acquire((batch, false), A, &mut budget(99), &rules(0))
+    let acquired = window.acquire((batch, false), A, &mut budget(99), &rules(0));
+    window.assert_invariants();
+    acquired
 }
 
 fn commit(window: &mut Window, offsets: Range<i64>, ack: Ack) {
@@ -357,4 +359,23 @@ fn a_redriven_record_goes_before_a_later_one_of_its_key_that_does_not_run() {
         answer(&mut window, 0, Ack::Accept);
         assert_eq!(next(&mut window, 9), [(1..2, 2)]);
     }
+}
+
+#[test]
+#[should_panic(expected = "record 1 is offered only with a place")]
+fn the_invariants_notice_a_record_that_overtakes_its_key() {
+    let mut window = at(0);
+    window.set_key_limit(1);
+    let keys = BatchKeys {
+        span: 0..2,
+        records: [0, 1]
+            .map(|offset| RecordKey {
+                offset,
+                key: Some(7),
+            })
+            .into(),
+    };
+    window.learn(&keys, false, &rules(0));
+    window.runs.set(1..2, Some(Record::NEW));
+    window.assert_invariants();
 }

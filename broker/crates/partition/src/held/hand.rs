@@ -38,6 +38,10 @@ impl HeldRecords {
         if state.closed || state.hand_waiters > 0 {
             return Ok(Vec::new());
         }
+        assert!(
+            state.in_hand.is_empty(),
+            "the fire loop returns its records before it takes others"
+        );
         // Later records must not overtake an occurrence that an upsert has just replaced.
         if let Some(early) = state.due_before_commit(now) {
             state.promote(early)?;

@@ -33,6 +33,8 @@ pub mod firing_order;
 pub mod frames;
 mod hand;
 pub mod hold_cache;
+#[cfg(test)]
+mod invariants;
 pub mod key_index;
 mod key_rollback;
 mod key_sweep;

@@ -355,11 +355,7 @@ impl HeldState {
     /// Returns the due time of each held record, and whether it belongs to an open transaction.
     #[cfg(test)]
     pub(super) fn contents(&mut self) -> BTreeMap<ScheduleId, (DueTime, bool)> {
-        let end = DueTime(i64::MAX);
-        let mut held = self.timers.scan(TimerKey::FIRST, end, usize::MAX).unwrap();
-        assert_eq!(held.len(), self.timers.len());
-        held.extend(self.uncommitted.iter());
-        held.extend(self.in_hand.iter().chain(self.stalled.values()));
+        let held = self.decided_timers();
         let of = |entry: &TimerEntry, is_open| (entry.key.id, (entry.key.due, is_open));
         let open = self.transactional.iter().map(|entry| of(entry, true));
         let held = held.iter().map(|entry| of(entry, false));

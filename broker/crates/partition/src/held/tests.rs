@@ -250,6 +250,7 @@ proptest! {
                     }
                 }
                 let contents: BTreeMap<ScheduleId, _> = partition.held().lock().contents();
+                partition.held().assert_invariants();
                 follower.follow(&world, number % 3 != 0);
                 prop_assert_eq!(&follower.state.contents(), &contents, "a follower");
                 let leader_keys = PartitionKeys { index: &leader_keys, partition: partition.key };
@@ -271,6 +272,7 @@ proptest! {
                 let config = partition.config();
                 let topic = partition.key.topic;
                 let recovered = open_held(&disk, topic, now, &config, Arc::clone(&recovered_keys)).unwrap();
+                recovered.assert_invariants();
                 prop_assert_eq!(&recovered.lock().contents(), &contents, "a start");
             }
             Ok(())

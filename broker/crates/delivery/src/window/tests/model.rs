@@ -279,6 +279,7 @@ impl Model {
                 self.locks.clear();
             }
         }
+        self.window.assert_invariants();
     }
 }
 

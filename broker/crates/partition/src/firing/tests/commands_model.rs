@@ -153,6 +153,7 @@ impl Model {
     }
 
     fn compare(&mut self, world: &World) {
+        world.partition.held().assert_invariants();
         let is_due = |it: &&Sent| {
             it.due <= Some(world.now().0)
                 && self.later_commands(it).all(|fate| fate == Fate::Aborted)

@@ -122,6 +122,7 @@ async fn check_all(steps: Vec<Step>) -> Result<(), TestCaseError> {
         }
         waits.retain(|_, due| *due > now);
         let held = world.partition.held();
+        held.assert_invariants();
         let listed = held.list(TimerKey::FIRST, DueTime(i64::MAX), usize::MAX);
         let listed = listed.unwrap();
         let listed: BTreeMap<_, _> = listed.iter().map(|e| (e.key.id.0, e.key.due.0)).collect();

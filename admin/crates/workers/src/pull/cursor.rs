@@ -52,7 +52,7 @@ enum Start {
     /// At this offset, which should have a pulled record.
     ProbeAt(i64),
     /// At the first offset of the inbox, because no reader can begin earlier.
-    AtInboxStart,
+    AtFirstOffset,
 }
 
 /// The records behind the mark that the node may have, although it has not acked them.
@@ -185,7 +185,7 @@ impl Cursor {
                 self.phase = Phase::Probing;
                 Some(offset)
             }
-            Start::AtInboxStart => {
+            Start::AtFirstOffset => {
                 self.phase = Phase::Reading;
                 Some(inbox.start)
             }
@@ -209,7 +209,7 @@ impl Cursor {
         if offset > inbox.start {
             Start::ProbeAt(offset)
         } else {
-            Start::AtInboxStart
+            Start::AtFirstOffset
         }
     }
 

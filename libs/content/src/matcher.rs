@@ -66,8 +66,11 @@ impl Matcher {
         value: Option<&'a [u8]>,
         headers: impl Iterator<Item = (&'a [u8], Option<&'a [u8]>)>,
     ) -> Result<bool, String> {
-        let (mut text, mut field, mut problem) =
-            (self.contains.as_ref(), self.field.as_ref(), None::<String>);
+        let mut search = Search {
+            text: self.contains.as_ref(),
+            field: self.field.as_ref(),
+            problem: None,
+        };
         let headers = headers.flat_map(|(name, value)| {
             [
                 (Some(name), None),
@@ -82,36 +85,59 @@ impl Matcher {
             if matches!(bytes, b"__value_schema_id" | b"__key_schema_id")
                 || bytes.starts_with(b"apicurio.") && bytes.ends_with(b"Id")
             {
-                problem = Some("a schema id in a header is not supported".into());
+                search.problem = Some("a schema id in a header is not supported".into());
             }
             let decoded = part.map_or(Ok(None), |part| registry.decode(bytes, part));
             let decoded = decoded.unwrap_or_else(|why| {
-                problem.get_or_insert(why);
+                search.problem.get_or_insert(why);
                 None
             });
             let bytes = decoded.as_ref().map_or(bytes, |decoded| &decoded.json);
-            let (has, has_escapes) = (
-                |part: &str| memmem::find(bytes, part.as_bytes()).is_some(),
-                memchr(b'\\', bytes).is_some(),
-            );
-            let mut json = |check: &dyn Fn(&RawValue) -> Result<bool, String>| {
-                check_json(bytes, check).map_err(|why| problem = Some(why)) == Ok(true)
-            };
-            text.take_if(|(text, fragment)| {
-                has(text)
-                    || fragment.is_in(bytes)
-                    || has_escapes && json(&|json| has_text(json, text, 0))
-            });
-            // A number can have other zeros at its end.
-            field.take_if(|(path, value)| {
-                (has_escapes || has(value.trim_end_matches(['0', '.'])))
-                    && json(&|json| has_field(json, &[path], value, 0))
-            });
-            if text.is_none() && field.is_none() {
+            search.look_in(bytes);
+            if search.text.is_none() && search.field.is_none() {
                 return Ok(true);
             }
         }
-        problem.map_or(Ok(false), Err)
+        search.problem.map_or(Ok(false), Err)
+    }
+}
+
+/// The search in one record. Its text and its field can be in different parts of the record.
+struct Search<'a> {
+    /// The text, until it is found.
+    text: Option<&'a (String, Fragment)>,
+    /// The path and the value of the field, until it is found.
+    field: Option<&'a (String, String)>,
+    /// Why a part could not be searched.
+    problem: Option<String>,
+}
+
+impl Search<'_> {
+    /// Looks for what is not found yet in a key, a value or a header. Parses JSON only if the bytes can have it.
+    fn look_in(&mut self, bytes: &[u8]) {
+        let has = |part: &str| memmem::find(bytes, part.as_bytes()).is_some();
+        let has_escapes = memchr(b'\\', bytes).is_some();
+        if let Some((text, fragment)) = self.text {
+            if has(text) || fragment.is_in(bytes) {
+                self.text = None;
+            } else if has_escapes {
+                match check_json(bytes, &|json| has_text(json, text, 0)) {
+                    Ok(true) => self.text = None,
+                    Ok(false) => {}
+                    Err(why) => self.problem = Some(why),
+                }
+            }
+        }
+        // A number can have other zeros at its end.
+        if let Some((path, value)) = self.field
+            && (has_escapes || has(value.trim_end_matches(['0', '.'])))
+        {
+            match check_json(bytes, &|json| has_field(json, &[path], value, 0)) {
+                Ok(true) => self.field = None,
+                Ok(false) => {}
+                Err(why) => self.problem = Some(why),
+            }
+        }
     }
 }
 

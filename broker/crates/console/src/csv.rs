@@ -13,7 +13,10 @@ pub(crate) fn text(text: &str) -> String {
         if can_begin && "=+-@＝＋－＠".contains(c) {
             cell.push('\'');
         }
-        cell.extend([c].into_iter().chain((c == '"').then_some(c)));
+        if c == '"' {
+            cell.push('"');
+        }
+        cell.push(c);
         // A spreadsheet that splits at another separator must not find a formula either.
         can_begin =
             ";\t\r\n".contains(c) || can_begin && (c.is_whitespace() || c.is_control() || c == '"');

@@ -58,7 +58,7 @@ impl HeaderRules {
     /// Returns the schedule key that a client means.
     pub fn schedule_key(self, sent: &[u8]) -> &[u8] {
         match unquoted(sent) {
-            // The result must stay the same if a client sends it back.
+            // A client may send the stored key back, which must then name the same record. So only one pair of quotes is removed, or none.
             key if key.is_empty() || unquoted(key) != key || self.has_quoted_keys => sent,
             key => key,
         }

@@ -93,11 +93,11 @@ impl Target {
 
     /// Returns the address of the admin API. Of several, it is the first that answers.
     pub async fn admin(&self) -> anyhow::Result<Endpoint> {
-        self.admin_after("").await
+        self.next_admin_address("").await
     }
 
     /// Returns the address of the admin API. Of several, those behind `last` are tried first.
-    pub async fn admin_after(&self, last: &str) -> anyhow::Result<Endpoint> {
+    pub async fn next_admin_address(&self, last: &str) -> anyhow::Result<Endpoint> {
         self.checked(Side::Admin, last).await
     }
 

@@ -31,7 +31,7 @@ pub(super) struct Nodes {
 }
 
 async fn connect(target: &Target, last: &str) -> anyhow::Result<(String, Channel)> {
-    let admin = target.admin_after(last).await?;
+    let admin = target.next_admin_address(last).await?;
     Ok((
         admin.address().to_owned(),
         grpc::connect(&admin, Some(CALL_TIMEOUT)).await?,

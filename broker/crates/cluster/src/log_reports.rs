@@ -22,9 +22,9 @@ use crate::{
 };
 
 /// The interval at which the logs are searched.
-const SEARCH_EVERY: Duration = Duration::from_secs(1);
+const SCAN_INTERVAL: Duration = Duration::from_secs(1);
 /// The shortest interval. A change of the partitions is reported this soon, since an election or a repair may wait for it.
-const SEARCH_EVERY_MIN: Duration = Duration::from_millis(50);
+const MIN_SCAN_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Reports until the node stops. If the controller does not take a report, the next round sends it again.
 pub(super) async fn run(
@@ -37,8 +37,8 @@ pub(super) async fn run(
     reconciled.mark_changed();
     loop {
         let next_round = async {
-            tokio::time::sleep(SEARCH_EVERY_MIN).await;
-            let _ = tokio::time::timeout(SEARCH_EVERY, reconciled.changed()).await;
+            tokio::time::sleep(MIN_SCAN_INTERVAL).await;
+            let _ = tokio::time::timeout(SCAN_INTERVAL, reconciled.changed()).await;
         };
         tokio::select! {
             biased;

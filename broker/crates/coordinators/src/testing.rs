@@ -4,7 +4,7 @@ use common::units::{DueTime, TopicId};
 
 use crate::{
     Decided, KeyValue, Now, Shard,
-    group::{DueTimes, GroupShard, TopicDue},
+    group::{DueTimes, GroupShard, LatestDueTime},
 };
 
 /// Appends the records that a handler decided on to `log`, and replays them, as the coordinator does. If the disk is full, the write fails.
@@ -56,7 +56,7 @@ pub(crate) fn expire(
         .into_iter()
         .filter_map(|topic| {
             let (id, due) = (TopicId::from_u128(1), DueTime(latest_due(&topic)?));
-            Some((topic, TopicDue { id, due }))
+            Some((topic, LatestDueTime { id, due }))
         });
     let due_times = DueTimes {
         paused_ms: 0,

@@ -17,8 +17,8 @@ use super::{
 /// A scrape waits this long for a check, and then has the result of the last one.
 const SCRAPE_WAIT: Duration = Duration::from_millis(250);
 /// A result is kept this many times as long as its check took, so that scrapes cause little load.
-const KEEP_FACTOR: u32 = 20;
-const KEEP_MAX: Duration = Duration::from_secs(30);
+const CACHE_TIME_FACTOR: u32 = 20;
+const CACHE_TIME_MAX: Duration = Duration::from_secs(30);
 
 /// Returns the problems of the cluster, the most severe first.
 pub async fn of_cluster(broker: &Arc<Broker>) -> Vec<Problem> {
@@ -58,7 +58,7 @@ pub async fn update_metrics(broker: &Arc<Broker>, next: NextCheck) {
                     .count(),
             );
         }
-        *next = Some(Instant::now() + (began.elapsed() * KEEP_FACTOR).min(KEEP_MAX));
+        *next = Some(Instant::now() + (began.elapsed() * CACHE_TIME_FACTOR).min(CACHE_TIME_MAX));
     });
     let _ = timeout(SCRAPE_WAIT, check).await;
 }

@@ -330,12 +330,12 @@ pub(super) fn read_segments(
             .map_err(io_at(&options.dir))?;
     }
     // After a crash the page cache can have units that were never synced. Readers will get them, so they are synced first.
-    sync_read(options, files, known_count, trusted, report)?;
+    sync_recovered_segments(options, files, known_count, trusted, report)?;
     Ok(recovered)
 }
 
 /// Syncs the segments behind the checkpoint, which has `known_count` of them, and the last one up to the position `trusted`.
-fn sync_read(
+fn sync_recovered_segments(
     options: &LogOptions,
     files: &[SegmentFile],
     known_count: usize,

@@ -79,7 +79,7 @@ impl Log {
             let description = LogDescription {
                 replicated_to: Offset(0),
                 begins_segment: None,
-                ..self.describe_with(Offset(0), Vec::new())
+                ..self.describe_with_append_times(Offset(0), Vec::new())
             };
             // Held records are acked above the high watermark.
             let end = self.offsets().durable;

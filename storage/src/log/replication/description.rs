@@ -69,10 +69,10 @@ impl LogDescription {
 impl Log {
     /// Describes the log to a replica that gets the units from `from` up to `to`.
     pub fn describe(&self, from: Offset, to: Offset) -> LogDescription {
-        self.describe_with(from, self.append_times(from, to))
+        self.describe_with_append_times(from, self.append_times(from, to))
     }
 
-    pub(super) fn describe_with(
+    pub(super) fn describe_with_append_times(
         &self,
         from: Offset,
         append_times: Vec<AppendMark>,

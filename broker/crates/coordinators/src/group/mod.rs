@@ -36,6 +36,6 @@ pub use consumer::{
 };
 pub use offsets::{Commit, Committed};
 pub use service::Groups;
-pub use shard::{DueTimes, GroupShard, Listed, TopicDue};
+pub use shard::{DueTimes, GroupShard, LatestDueTime, Listed};
 pub use share::{STREAM_MEMBER_PREFIX, ShareHeartbeat, is_share_member_id};
 pub use subscriber::Subscriber;

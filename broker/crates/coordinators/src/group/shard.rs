@@ -19,7 +19,7 @@ use settings::{GroupConfig, LiveConfig};
 use storage::control::MarkerKind;
 use tokio::sync::oneshot;
 
-pub use self::expiry::{DueTimes, TopicDue};
+pub use self::expiry::{DueTimes, LatestDueTime};
 use super::{
     Images,
     classic::{

@@ -47,7 +47,7 @@ const RETRY_AFTER: Duration = Duration::from_millis(200);
 /// After this time without a response of a leader, a client should try another node.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(15);
 /// How long a last try runs alone. A record that crashes its worker does so early, and a slow one must not stop the stream.
-const ALONE_MAX: Duration = Duration::from_secs(5);
+const LAST_TRY_ISOLATION: Duration = Duration::from_secs(5);
 /// How long a join waits for the leaders to load the windows.
 const LOAD_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -224,7 +224,8 @@ impl Subscription {
                 let is_last = records.iter().any(|locked| locked.has_last_try(&config));
                 last_try = is_last.then(|| (Arc::clone(&sent.turn), responded_at));
             }
-            last_try.take_if(|(_, began)| !status.has_last_try || began.elapsed() > ALONE_MAX);
+            last_try
+                .take_if(|(_, began)| !status.has_last_try || began.elapsed() > LAST_TRY_ISOLATION);
             drop(credits.split(credits.num_permits().saturating_sub(status.locks)));
             let acquired = records.iter().map(Locked::count).sum::<usize>();
             if let Some(mut in_flight) = in_flight {

@@ -24,7 +24,7 @@ pub fn count_set_aside(image: &Image, partition: &Partition) -> u64 {
 }
 
 impl HeaderFaults {
-    /// Counts the records of these partitions. Blocks on the disk.
+    /// Counts the records of these partitions that were set aside or dropped. Blocks on the disk.
     pub fn of(image: &Image, partitions: &[Arc<Partition>]) -> Self {
         let mut faults = Self::default();
         for partition in partitions {

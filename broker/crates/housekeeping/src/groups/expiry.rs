@@ -3,7 +3,7 @@
 use std::{collections::HashSet, sync::Arc, time::Duration};
 
 use common::units::{DueTime, PartitionKey, TimestampMs, TopicId};
-use coordinators::group::{DueTimes, TopicDue};
+use coordinators::group::{DueTimes, LatestDueTime};
 use data_plane::Broker;
 use metadata::Topic;
 use tokio::time::{sleep, timeout};
@@ -56,7 +56,7 @@ async fn due_times(broker: &Broker, names: HashSet<String>) -> DueTimes {
                 due = due.max(DueTime(*answers.get(&key)?.first()?));
             }
         }
-        Some((name, TopicDue { id, due }))
+        Some((name, LatestDueTime { id, due }))
     });
     DueTimes {
         asked,

@@ -33,7 +33,9 @@ pub(super) fn between(new: Job<'_>, known: Job<'_>) -> Option<String> {
     }
     [(new, known), (known, new)]
         .into_iter()
-        .find_map(|(pull, other)| with_way_back(pull, other).or_else(|| circle(pull, other)))
+        .find_map(|(pull, other)| {
+            with_way_back(pull, other).or_else(|| find_forward_loop(pull, other))
+        })
 }
 
 fn share_address(a: &ForwardOptions, b: &ForwardOptions) -> bool {
@@ -43,7 +45,7 @@ fn share_address(a: &ForwardOptions, b: &ForwardOptions) -> bool {
 }
 
 /// Finds a forward job that would refuse the pulled records, and wait at the first one.
-fn circle((id, options): Job<'_>, (other_id, other): Job<'_>) -> Option<String> {
+fn find_forward_loop((id, options): Job<'_>, (other_id, other): Job<'_>) -> Option<String> {
     let pull = options.pull.as_ref()?;
     let is_inbox = pull.inbox.strip_prefix(&other.topic_prefix) == Some(&pull.topic);
     (is_inbox && share_address(options, other) && matches_any(&other.topics, &pull.topic)).then(|| format!("the job {other_id} would forward the records of the job {id} to their inbox; pull them into another topic"))

@@ -45,7 +45,7 @@ pub use self::{
     mark::Mark,
 };
 use self::{
-    loss::Loss,
+    loss::UnreportedLosses,
     mark::{PARTITION, mark_name, partition_of},
 };
 use super::{
@@ -78,7 +78,7 @@ pub struct MessageIdIndex {
     clock: Arc<dyn Clock>,
     metrics: Arc<Metrics>,
     /// Whether a start has found that the store was lost.
-    pub(crate) loss: Loss,
+    pub(crate) loss: UnreportedLosses,
     /// Created with the first run.
     store: RwLock<Option<Arc<Runs>>>,
     filter: Filter,
@@ -127,7 +127,7 @@ impl MessageIdIndex {
             }
             opened => opened?,
         };
-        let loss = Loss::find(folder, path, opened.is_some(), clock.wall().0)?;
+        let loss = UnreportedLosses::find(folder, path, opened.is_some(), clock.wall().0)?;
         let opened = opened.unwrap_or_else(Opened::nothing);
         let is_empty = opened.store.is_none();
         let saved = SavedFilter::open(filter, opened.key, opened.last_run);

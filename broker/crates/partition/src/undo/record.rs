@@ -185,7 +185,7 @@ pub(super) fn check(
     Err(why.to_owned())
 }
 
-/// Returns whether the numbers of a state are in the range with which schedules calculate.
+/// Returns whether the numbers of a state are small enough that the calculations of a schedule do not overflow.
 pub(super) fn is_possible(state: State) -> bool {
     let gap = state.gap.into_iter().flat_map(|gap| [gap.from, gap.to]);
     let delivered = i64::try_from(state.delivered).unwrap_or(-1);

@@ -22,7 +22,7 @@ const BATCH_BYTES: usize = 512 << 10;
 
 /// The latest due time of a topic's records.
 #[derive(Clone, Copy, Debug)]
-pub struct TopicDue {
+pub struct LatestDueTime {
     /// The id of the topic.
     pub id: TopicId,
     /// The time; 0 if no record is held.
@@ -35,7 +35,7 @@ pub struct DueTimes {
     /// When the leaders of the partitions were asked.
     pub asked: TimestampMs,
     /// The topics of which all leaders have answered.
-    pub topics: HashMap<String, TopicDue>,
+    pub topics: HashMap<String, LatestDueTime>,
     /// The time that does not count for retention, because the cluster was being restored.
     pub paused_ms: i64,
 }
@@ -60,7 +60,7 @@ struct Idle<'a> {
 
 impl Idle<'_> {
     /// Returns the due time that an earlier check has found for this period.
-    fn known_due(&self) -> Option<i64> {
+    fn last_found_due_time(&self) -> Option<i64> {
         let last = self.value.last_due;
         last.filter(|last| last.idle_period == self.period)
             .map(|last| last.due_ms)
@@ -82,7 +82,7 @@ impl GroupShard {
         for (id, kept) in self.expiring_groups() {
             let idle = self.idle_offsets(id, &kept).into_iter();
             topics.extend(
-                idle.filter(|idle| idle.known_due().is_none())
+                idle.filter(|idle| idle.last_found_due_time().is_none())
                     .map(|idle| idle.topic),
             );
         }
@@ -186,7 +186,9 @@ impl GroupShard {
         // A group that returns for one record needs all of its offsets. While a due time is not known, it can be any.
         let due_of = |idle: &Idle<'_>| {
             let answered = || due_times.topics.get(idle.topic).map(|topic| topic.due.0);
-            idle.known_due().or_else(answered).unwrap_or(i64::MAX)
+            idle.last_found_due_time()
+                .or_else(answered)
+                .unwrap_or(i64::MAX)
         };
         let due_ms = idle.iter().map(due_of).max().unwrap_or(0);
         let mut expired = 0;
@@ -214,7 +216,7 @@ impl GroupShard {
                 continue;
             }
             // The group may have held records between the question and its last commit.
-            let is_new = idle.known_due().is_none() && since_ms < due_times.asked.0;
+            let is_new = idle.last_found_due_time().is_none() && since_ms < due_times.asked.0;
             let Some(answer) = due_times.topics.get(topic).filter(|_| is_new) else {
                 continue;
             };

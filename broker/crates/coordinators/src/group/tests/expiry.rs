@@ -3,7 +3,7 @@
 use common::units::{DueTime, TopicId};
 
 use super::*;
-use crate::group::{DueTimes, TopicDue};
+use crate::group::{DueTimes, LatestDueTime};
 
 const DAY: i64 = 86_400_000;
 const NOTHING_HELD: Option<i64> = Some(0);
@@ -112,7 +112,7 @@ fn an_answer_from_before_the_last_commit_is_not_kept() {
     let early = DueTimes {
         paused_ms: 0,
         asked: world.now.wall,
-        topics: [("t".to_owned(), TopicDue { id, due })].into(),
+        topics: [("t".to_owned(), LatestDueTime { id, due })].into(),
     };
     world.commit(&Identity::default(), -1, 5).unwrap();
     let decided = world.shard.expire(&early, world.now);

@@ -28,13 +28,13 @@ pub(crate) struct Note {
 
 /// The losses that the controller may not know.
 #[derive(Debug)]
-pub(crate) struct Loss {
+pub(crate) struct UnreportedLosses {
     witness: PathBuf,
     file: PathBuf,
     note: Mutex<Note>,
 }
 
-impl Loss {
+impl UnreportedLosses {
     /// Finds out whether the `index` in the `folder` of a node is lost. If so, notes that, and removes what is left of it.
     pub(super) fn find(
         folder: &Path,

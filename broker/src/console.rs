@@ -43,7 +43,7 @@ fn options(broker: &Broker) -> Option<Options> {
         .to_string_lossy()
         .into_owned();
     Some(Options {
-        node_id: broker.node_id,
+        node_id: broker.node_id.0,
         version: build::VERSION,
         is_read_only: settings.is_read_only,
         public_origin: settings.public_origin,

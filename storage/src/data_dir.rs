@@ -18,6 +18,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use common::units::NodeId;
 use parking_lot::Mutex;
 use rustix::fs::{Access, access};
 use serde::{Deserialize, Serialize};
@@ -101,7 +102,7 @@ fn no_permission(data: &Path, user: u32) -> String {
 #[derive(Debug, Serialize, Deserialize)]
 struct NodeFile {
     format: u32,
-    node_id: i32,
+    node_id: NodeId,
 }
 
 impl NodeFile {
@@ -121,7 +122,7 @@ pub struct DataDir {
 
 impl DataDir {
     /// Creates the folder if necessary, and locks it.
-    pub fn open(data: &Path, node_id: i32) -> Result<Self, DataDirError> {
+    pub fn open(data: &Path, node_id: NodeId) -> Result<Self, DataDirError> {
         let path = data.join(node_id.to_string());
         let inside = data.join("node.json");
         if inside.exists() && !path.join("node.json").exists() {
@@ -255,7 +256,7 @@ fn damaged(path: &Path, cause: &dyn std::error::Error) -> DataDirError {
     }
 }
 
-fn check_node_file(path: &Path, bytes: &[u8], node_id: i32) -> Result<NodeFile, DataDirError> {
+fn check_node_file(path: &Path, bytes: &[u8], node_id: NodeId) -> Result<NodeFile, DataDirError> {
     let foreign = |why: String| DataDirError::Foreign {
         path: path.to_path_buf(),
         why,
@@ -285,15 +286,15 @@ mod tests {
     #[test]
     fn a_folder_in_use_is_refused_and_free_again_after() {
         let dir = tempfile::tempdir().unwrap();
-        let held = DataDir::open(dir.path(), 1).unwrap();
-        let refused = DataDir::open(dir.path(), 1).unwrap_err();
+        let held = DataDir::open(dir.path(), NodeId(1)).unwrap();
+        let refused = DataDir::open(dir.path(), NodeId(1)).unwrap_err();
         assert!(
             refused
                 .to_string()
                 .contains(&format!("process {}", std::process::id()))
         );
         drop(held);
-        DataDir::open(dir.path(), 1).unwrap();
+        DataDir::open(dir.path(), NodeId(1)).unwrap();
     }
 
     #[test]
@@ -306,9 +307,9 @@ mod tests {
     #[test]
     fn the_folder_of_a_node_is_not_taken_for_the_data_folder() {
         let dir = tempfile::tempdir().unwrap();
-        drop(DataDir::open(dir.path(), 1).unwrap());
+        drop(DataDir::open(dir.path(), NodeId(1)).unwrap());
         let inside = dir.path().join("1");
-        let refused = DataDir::open(&inside, 1).unwrap_err().to_string();
+        let refused = DataDir::open(&inside, NodeId(1)).unwrap_err().to_string();
         assert!(
             refused.ends_with(&dir.path().display().to_string()),
             "{refused}"
@@ -334,23 +335,23 @@ mod tests {
     #[test]
     fn the_format_only_rises_and_survives_a_start() {
         let dir = tempfile::tempdir().unwrap();
-        let folder = DataDir::open(dir.path(), 1).unwrap();
+        let folder = DataDir::open(dir.path(), NodeId(1)).unwrap();
         assert_eq!(folder.format(), 1);
         folder.raise_format(2).unwrap();
         folder.raise_format(1).unwrap();
         drop(folder);
-        assert_eq!(DataDir::open(dir.path(), 1).unwrap().format(), 2);
+        assert_eq!(DataDir::open(dir.path(), NodeId(1)).unwrap().format(), 2);
     }
 
     #[test]
     fn a_later_format_is_refused_and_left_as_it_is() {
         let dir = tempfile::tempdir().unwrap();
-        drop(DataDir::open(dir.path(), 1).unwrap());
+        drop(DataDir::open(dir.path(), NodeId(1)).unwrap());
         let file = dir.path().join("1/node.json");
         let later = json!({"format": FORMAT + 1, "node_id": 1}).to_string();
         std::fs::write(&file, &later).unwrap();
         assert!(
-            DataDir::open(dir.path(), 1)
+            DataDir::open(dir.path(), NodeId(1))
                 .unwrap_err()
                 .to_string()
                 .contains(&format!("format {}", FORMAT + 1))

@@ -5,6 +5,7 @@ use std::os::unix::fs::MetadataExt;
 use anyhow::{Context, bail, ensure};
 use clap::Args;
 use cluster::{Recovery, SurvivingPartitions};
+use common::units::NodeId;
 use data_plane::auth::OpenListeners;
 use output::{confirm, first_of};
 use settings::Config;
@@ -55,7 +56,11 @@ pub fn run(config: &Config, args: RecoverArgs) -> anyhow::Result<()> {
         runtime.block_on(recovery.check_alone(cluster, transport))
     };
     check_alone()?;
-    let others: Vec<String> = recovery.other_nodes().iter().map(i32::to_string).collect();
+    let others: Vec<String> = recovery
+        .other_nodes()
+        .iter()
+        .map(NodeId::to_string)
+        .collect();
     let others = others.join(", ");
     output::text(&describe(
         node,
@@ -88,7 +93,7 @@ pub fn run(config: &Config, args: RecoverArgs) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn describe(node: i32, others: &str, surviving: &SurvivingPartitions) -> String {
+fn describe(node: NodeId, others: &str, surviving: &SurvivingPartitions) -> String {
     let SurvivingPartitions {
         in_sync,
         behind,

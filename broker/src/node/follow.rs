@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use cluster::replicas::ReplicaManager;
-use common::units::TopicId;
+use common::units::{NodeId, TopicId};
 use futures::{StreamExt, stream};
 use kafka_handlers::PROPOSALS_MAX;
 use metadata::{Command, Metadata, Topic};
@@ -37,7 +37,7 @@ pub(super) async fn reconcile(
 /// Reports the deleted topics whose folders are gone on this node. That can take long while the cluster has no controller.
 async fn report_removed(
     metadata: Metadata,
-    broker: Option<i32>,
+    broker: Option<NodeId>,
     mut removed: watch::Receiver<Vec<TopicId>>,
 ) {
     while removed.changed().await.is_ok() {
@@ -50,7 +50,7 @@ async fn report_removed(
 }
 
 /// Reports that the folders of one deleted topic are gone, unless the metadata has that already.
-async fn report_topic(metadata: &Metadata, broker: Option<i32>, topic_id: TopicId) {
+async fn report_topic(metadata: &Metadata, broker: Option<NodeId>, topic_id: TopicId) {
     let is_awaited = |topic: &Arc<Topic>| {
         let mut partitions = topic.partitions.iter();
         broker.is_none_or(|broker| partitions.any(|p| p.replicas.contains(&broker)))

@@ -107,7 +107,7 @@ impl Node {
         // The folder is locked first: a second node with the same folder must not take the ports.
         let data_dir = open_folder(&config, for_tests.is_some())?;
         let log_dir = std::path::absolute(&config.data_dir)?;
-        info!(folder = %log_dir.display(), node = config.node_id, "data folder");
+        info!(folder = %log_dir.display(), node = config.node_id.0, "data folder");
         let stopped = CancellationToken::new();
         // A start that fails stops its tasks, too.
         let shutdown = stopped.clone().drop_guard();

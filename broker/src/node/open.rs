@@ -4,6 +4,7 @@ use std::{net::SocketAddr, sync::Arc};
 
 use anyhow::Context;
 use cluster::{ClientAddress, ClusterMember, replicas::ReplicaManager, single_node};
+use common::units::NodeId;
 use data_plane::capacity;
 use metadata::{Command, Image, Metadata, MetadataOptions, PartitionState};
 use partition::{
@@ -156,7 +157,11 @@ async fn keep_ended_rule(metadata: &Metadata, data_dir: &DataDir) {
 }
 
 /// Completes the segments with data that only the journal has. Gives up a damaged journal if each log of the node will be compared with another one.
-fn open_journal(data_dir: &DataDir, image: &Image, node: i32) -> anyhow::Result<Option<Journal>> {
+fn open_journal(
+    data_dir: &DataDir,
+    image: &Image,
+    node: NodeId,
+) -> anyhow::Result<Option<Journal>> {
     let partitions = || image.topics.values().flat_map(|topic| &topic.partitions);
     let is_believed = |p: &PartitionState| {
         p.isr == [node] || p.isr.contains(&node) && !p.unproven.contains(&node)

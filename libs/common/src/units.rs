@@ -2,6 +2,8 @@
 //!
 //! Only code that reads or writes requests and files uses the plain `i64` in `.0`.
 
+use std::{fmt, num::ParseIntError, str::FromStr};
+
 use serde::{Deserialize, Serialize};
 
 /// The id of a topic (KIP-516). If a topic is deleted and created again with the same name, it gets a new id.
@@ -25,6 +27,37 @@ pub struct Producer {
     pub epoch: i16,
 }
 
+/// The id of a node, `node.id`. Kafka calls it the broker id.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct NodeId(pub i32);
+
+impl NodeId {
+    /// Stands for no node in Kafka's protocol and in the gRPC API.
+    pub const NONE: Self = Self(-1);
+}
+
+impl fmt::Display for NodeId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
+/// Messages print lists of nodes as `[1, 2]`.
+impl fmt::Debug for NodeId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
+    }
+}
+
+impl FromStr for NodeId {
+    type Err = ParseIntError;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        text.parse().map(Self)
+    }
+}
+
 macro_rules! number {
     ($(#[$doc:meta])* $name:ident($raw:ty)) => {
         $(#[$doc])*
@@ -34,8 +67,8 @@ macro_rules! number {
         #[serde(transparent)]
         pub struct $name(pub $raw);
 
-        impl std::fmt::Display for $name {
-            fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        impl fmt::Display for $name {
+            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
                 self.0.fmt(f)
             }
         }

@@ -2,7 +2,9 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use crate::{Millis, NodeId};
+use common::units::NodeId;
+
+use crate::Millis;
 
 /// The number of measurements of a clock that count.
 const MEASURED_MAX: usize = 16;
@@ -134,7 +136,7 @@ mod tests {
     fn clocks(ahead: &[Millis]) -> Clocks {
         let mut clocks = Clocks::new(1_000);
         for (node, ahead) in (2..).zip(ahead) {
-            clocks.measure(node, NOW.wall + ahead, NOW);
+            clocks.measure(NodeId(node), NOW.wall + ahead, NOW);
         }
         clocks
     }
@@ -177,7 +179,7 @@ mod tests {
                     };
                     let mut clocks = Clocks::new(1_000);
                     for node in 1..count {
-                        clocks.measure(node, wall(node), now);
+                        clocks.measure(NodeId(node), wall(node), now);
                     }
                     let found = clocks.estimate(now).unwrap();
                     assert!((found.earliest..=found.latest).contains(&NOW.wall));
@@ -196,9 +198,9 @@ mod tests {
             wall: NOW.wall + 60_000,
             monotonic: NOW.monotonic + 60_000,
         };
-        clocks.measure(2, later.wall - 9_000, later);
+        clocks.measure(NodeId(2), later.wall - 9_000, later);
         assert_eq!(estimate(&clocks, later), ([0; 3], Right));
-        clocks.retain(|node| node == 2);
+        clocks.retain(|node| node == NodeId(2));
         assert_eq!(estimate(&clocks, later).1, Disputed);
     }
 
@@ -210,7 +212,7 @@ mod tests {
             monotonic: NOW.monotonic + 700,
         };
         for node in [2, 3] {
-            clocks.measure(node, NOW.wall + 500, later);
+            clocks.measure(NodeId(node), NOW.wall + 500, later);
         }
         assert_eq!(estimate(&clocks, later), ([0; 3], Right));
     }
@@ -219,7 +221,7 @@ mod tests {
     fn a_clock_that_was_set_back_counts_after_some_heartbeats() {
         let mut clocks = clocks(&[0]);
         for _ in 0..MEASURED_MAX {
-            clocks.measure(2, NOW.wall - 9_000, NOW);
+            clocks.measure(NodeId(2), NOW.wall - 9_000, NOW);
         }
         assert_eq!(estimate(&clocks, NOW), ([-9_000, 0, 0], Disputed));
     }

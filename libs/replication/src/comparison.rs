@@ -8,10 +8,14 @@
 
 use std::cmp::Reverse;
 
-use crate::election::{self, CandidateLog};
-use crate::mutant::Mutant;
-use crate::partition::{ConfiguredPartition, Nodes};
-use crate::{Millis, NodeId};
+use common::units::NodeId;
+
+use crate::{
+    Millis,
+    election::{self, CandidateLog},
+    mutant::Mutant,
+    partition::{ConfiguredPartition, Nodes},
+};
 
 /// How long a member waits for another one to compare its log with.
 pub const WAIT_MS: Millis = 30_000;
@@ -161,11 +165,15 @@ mod tests {
 
     /// Returns a partition with this ISR whose nodes have all started again.
     fn restarted(isr: &[NodeId]) -> ConfiguredPartition {
-        let mut partition = ConfiguredPartition::new(&[1, 2, 3], 2);
+        let mut partition = ConfiguredPartition::new(&[NodeId(1), NodeId(2), NodeId(3)], 2);
         partition.set_isr(isr.to_vec());
         for node in 1..=3 {
-            mark_unproven(&mut partition, node);
-            election::elect(&mut partition, &nodes(3, &[1, 2, 3]), &[]);
+            mark_unproven(&mut partition, NodeId(node));
+            election::elect(
+                &mut partition,
+                &nodes(3, &[NodeId(1), NodeId(2), NodeId(3)]),
+                &[],
+            );
         }
         partition
     }
@@ -181,10 +189,10 @@ mod tests {
     /// Returns the result if the nodes of these logs are alive.
     fn elect(isr: &[NodeId], logs: &[CandidateLog], has_waited: bool) -> Option<(NodeId, Outcome)> {
         let is_away = |node: &NodeId| logs.iter().all(|log| log.node != *node);
-        let nodes = nodes(3, &(1..=3).filter(is_away).collect::<Vec<_>>());
+        let nodes = nodes(3, &(1..=3).map(NodeId).filter(is_away).collect::<Vec<_>>());
         let mut partition = restarted(isr);
         for node in 1..=3 {
-            election::fence(&mut partition, &nodes, node, &[]);
+            election::fence(&mut partition, &nodes, NodeId(node), &[]);
         }
         let reports = Reports {
             logs,
@@ -200,12 +208,21 @@ mod tests {
     #[test]
     fn a_shortened_log_never_wins_against_a_second_member() {
         for victim in 1..=3 {
-            for returned in [&[1, 2][..], &[1, 3], &[2, 3], &[1, 2, 3]] {
-                let end = |node: &NodeId| log(*node, if *node == victim { 10 } else { 200 });
+            for returned in [
+                &[NodeId(1), NodeId(2)][..],
+                &[NodeId(1), NodeId(3)],
+                &[NodeId(2), NodeId(3)],
+                &[NodeId(1), NodeId(2), NodeId(3)],
+            ] {
+                let end =
+                    |node: &NodeId| log(*node, if *node == NodeId(victim) { 10 } else { 200 });
                 let logs: Vec<_> = returned.iter().map(end).collect();
-                let intact = returned.iter().find(|node| **node != victim);
+                let intact = returned.iter().find(|node| **node != NodeId(victim));
                 let expected = intact.map(|node| (*node, Outcome::Compared));
-                assert_eq!(elect(&[1, 2, 3], &logs, false), expected);
+                assert_eq!(
+                    elect(&[NodeId(1), NodeId(2), NodeId(3)], &logs, false),
+                    expected
+                );
             }
         }
     }
@@ -218,34 +235,57 @@ mod tests {
             ..log(node, 28)
         };
         for of_victim in [0, 14, 27] {
-            let victim = ending(1, 3, of_victim);
+            let victim = ending(NodeId(1), 3, of_victim);
             for of_other in [0, 14, 27, 28] {
                 assert_eq!(
-                    elect(&[1, 3], &[victim, ending(3, 2, of_other)], false),
-                    Some((3, Outcome::Compared))
+                    elect(
+                        &[NodeId(1), NodeId(3)],
+                        &[victim, ending(NodeId(3), 2, of_other)],
+                        false
+                    ),
+                    Some((NodeId(3), Outcome::Compared))
                 );
             }
-            assert_eq!(elect(&[1, 3], &[victim, ending(2, 2, 28)], true), None);
+            assert_eq!(
+                elect(
+                    &[NodeId(1), NodeId(3)],
+                    &[victim, ending(NodeId(2), 2, 28)],
+                    true
+                ),
+                None
+            );
         }
     }
 
     #[test]
     fn a_member_that_stays_alone_leads_only_if_nothing_shows_a_loss() {
-        let (whole, behind) = (log(1, 200), log(3, 50));
+        let (whole, behind) = (log(NodeId(1), 200), log(NodeId(3), 50));
         let cut = CandidateLog {
             is_cut: true,
             ..whole
         };
-        let alone = Some((1, Outcome::NotCompared));
-        assert_eq!(elect(&[1, 2], &[whole, behind], false), None);
-        assert_eq!(elect(&[1, 2], &[whole, behind], true), alone);
-        assert_eq!(elect(&[1, 2], &[cut, behind], true), None);
-        assert_eq!(elect(&[1, 2], &[whole, log(3, 201)], true), None);
+        let alone = Some((NodeId(1), Outcome::NotCompared));
+        assert_eq!(
+            elect(&[NodeId(1), NodeId(2)], &[whole, behind], false),
+            None
+        );
+        assert_eq!(
+            elect(&[NodeId(1), NodeId(2)], &[whole, behind], true),
+            alone
+        );
+        assert_eq!(elect(&[NodeId(1), NodeId(2)], &[cut, behind], true), None);
+        assert_eq!(
+            elect(&[NodeId(1), NodeId(2)], &[whole, log(NodeId(3), 201)], true),
+            None
+        );
         let later = CandidateLog {
             last_epoch: 1,
             ..whole
         };
-        assert_eq!(elect(&[1, 2], &[later, log(3, 201)], true), alone);
+        assert_eq!(
+            elect(&[NodeId(1), NodeId(2)], &[later, log(NodeId(3), 201)], true),
+            alone
+        );
     }
 
     #[test]
@@ -253,32 +293,33 @@ mod tests {
         let first = CandidateLog {
             high_watermark: 100,
             damage_end: 160,
-            ..log(1, 200)
+            ..log(NodeId(1), 200)
         };
         let unsynced = CandidateLog {
             lost_unsynced: true,
-            ..log(2, 150)
+            ..log(NodeId(2), 150)
         };
         for (second, leader) in [
-            (log(2, 159), 2),
-            (log(2, 160), 1),
-            (log(2, 99), 1),
+            (log(NodeId(2), 159), 2),
+            (log(NodeId(2), 160), 1),
+            (log(NodeId(2), 99), 1),
             (unsynced, 1),
         ] {
             let logs = &[first, second];
-            let (mut partition, nodes) = (restarted(&[1, 2, 3]), nodes(3, &[]));
+            let (mut partition, nodes) =
+                (restarted(&[NodeId(1), NodeId(2), NodeId(3)]), nodes(3, &[]));
             let reports = Reports {
                 logs,
                 has_waited: false,
                 allows_unclean: false,
             };
             elect_by_logs(&mut partition, &nodes, reports, &[]);
-            assert_eq!(partition.leader, Some(1));
-            apply_report(&mut partition, 1, Report::Damaged);
+            assert_eq!(partition.leader, Some(NodeId(1)));
+            apply_report(&mut partition, NodeId(1), Report::Damaged);
             election::elect(&mut partition, &nodes, &[]);
             elect_by_logs(&mut partition, &nodes, reports, &[]);
             election::elect(&mut partition, &nodes, &[]);
-            assert_eq!(partition.leader, Some(leader), "{logs:?}");
+            assert_eq!(partition.leader, Some(NodeId(leader)), "{logs:?}");
         }
     }
 
@@ -286,31 +327,38 @@ mod tests {
     fn a_damaged_epoch_wins_nothing() {
         let flipped = CandidateLog {
             last_epoch: 4,
-            ..log(1, 200)
+            ..log(NodeId(1), 200)
         };
-        let compared = Some((2, Outcome::Compared));
-        assert_eq!(elect(&[1, 2], &[flipped, log(2, 200)], false), compared);
+        let compared = Some((NodeId(2), Outcome::Compared));
+        assert_eq!(
+            elect(
+                &[NodeId(1), NodeId(2)],
+                &[flipped, log(NodeId(2), 200)],
+                false
+            ),
+            compared
+        );
     }
 
     #[test]
     fn logs_that_were_not_synced_wait_for_all_members_and_lead_uncleanly() {
         let [first, second, third] = [(1, 90), (2, 95), (3, 80)].map(|(node, end)| CandidateLog {
             lost_unsynced: true,
-            ..log(node, end)
+            ..log(NodeId(node), end)
         });
-        let all = [1, 2, 3];
+        let all = [NodeId(1), NodeId(2), NodeId(3)];
         assert_eq!(elect(&all, &[first, second], true), None);
-        let unclean = Some((2, Outcome::Unclean));
+        let unclean = Some((NodeId(2), Outcome::Unclean));
         assert_eq!(elect(&all, &[first, second, third], false), unclean);
-        let compared = Some((3, Outcome::Compared));
-        assert_eq!(elect(&all, &[first, log(3, 100)], false), compared);
+        let compared = Some((NodeId(3), Outcome::Compared));
+        assert_eq!(elect(&all, &[first, log(NodeId(3), 100)], false), compared);
     }
 
     #[test]
     fn a_member_that_has_kept_running_leads_at_once() {
-        let mut partition = ConfiguredPartition::new(&[1, 2, 3], 2);
-        mark_unproven(&mut partition, 2);
-        election::fence(&mut partition, &nodes(3, &[1]), 1, &[]);
-        assert_eq!(partition.leader, Some(3));
+        let mut partition = ConfiguredPartition::new(&[NodeId(1), NodeId(2), NodeId(3)], 2);
+        mark_unproven(&mut partition, NodeId(2));
+        election::fence(&mut partition, &nodes(3, &[NodeId(1)]), NodeId(1), &[]);
+        assert_eq!(partition.leader, Some(NodeId(3)));
     }
 }

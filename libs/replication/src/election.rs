@@ -1,10 +1,14 @@
 //! The controller chooses leaders.
 
+use common::units::NodeId;
 use serde::{Deserialize, Serialize};
 
-use crate::mutant::Mutant;
-use crate::partition::{ConfiguredPartition, Nodes, is_live};
-use crate::{LeaderEpoch, NodeId, Offset, repair};
+use crate::{
+    LeaderEpoch, Offset,
+    mutant::Mutant,
+    partition::{ConfiguredPartition, Nodes, is_live},
+    repair,
+};
 
 /// Elects a leader if the partition needs one, or if another replica has fewer [`defects`]. Then takes damaged replicas out of the ISR that it can spare. Nodes in
 /// `last_choice` lead only if no other node can: for example, their clock is wrong.
@@ -225,63 +229,117 @@ mod tests {
 
     #[test]
     fn a_live_member_of_the_isr_takes_over() {
-        let mut partition = ConfiguredPartition::new(&[1, 2, 3], 2);
-        fence(&mut partition, &nodes(3, &[1]), 1, &[]);
-        assert_eq!((partition.leader, partition.leader_epoch), (Some(2), 1));
-        assert_eq!(partition.isr, [2, 3]);
+        let mut partition = ConfiguredPartition::new(&[NodeId(1), NodeId(2), NodeId(3)], 2);
+        fence(&mut partition, &nodes(3, &[NodeId(1)]), NodeId(1), &[]);
+        assert_eq!(
+            (partition.leader, partition.leader_epoch),
+            (Some(NodeId(2)), 1)
+        );
+        assert_eq!(partition.isr, [NodeId(2), NodeId(3)]);
     }
 
     #[test]
     fn last_replica_standing_is_never_alone_in_the_isr() {
-        let mut partition = ConfiguredPartition::new(&[1, 2, 3], 2);
-        fence(&mut partition, &nodes(3, &[3]), 3, &[]);
-        fence(&mut partition, &nodes(3, &[2, 3]), 2, &[]);
-        assert_eq!(partition.isr, [1, 2], "2 has every committed record");
-        remove_lost(&mut partition, &nodes(3, &[1, 2, 3]), 1, &[]);
+        let mut partition = ConfiguredPartition::new(&[NodeId(1), NodeId(2), NodeId(3)], 2);
+        fence(&mut partition, &nodes(3, &[NodeId(3)]), NodeId(3), &[]);
+        fence(
+            &mut partition,
+            &nodes(3, &[NodeId(2), NodeId(3)]),
+            NodeId(2),
+            &[],
+        );
+        assert_eq!(
+            partition.isr,
+            [NodeId(1), NodeId(2)],
+            "2 has every committed record"
+        );
+        remove_lost(
+            &mut partition,
+            &nodes(3, &[NodeId(1), NodeId(2), NodeId(3)]),
+            NodeId(1),
+            &[],
+        );
         assert_eq!(
             (partition.leader, partition.isr.as_slice()),
-            (None, [2].as_slice())
+            (None, [NodeId(2)].as_slice())
         );
-        elect(&mut partition, &nodes(3, &[1]), &[]);
-        assert_eq!(partition.leader, Some(2));
+        elect(&mut partition, &nodes(3, &[NodeId(1)]), &[]);
+        assert_eq!(partition.leader, Some(NodeId(2)));
     }
 
     #[test]
     fn a_leader_whose_log_cannot_continue_gives_the_partition_up() {
-        let (mut partition, nodes) = (ConfiguredPartition::new(&[1, 2], 2), nodes(2, &[]));
-        set_offline(&mut partition, &nodes, 1, true, &[]);
-        assert_eq!((partition.leader, partition.leader_epoch), (Some(2), 1));
+        let (mut partition, nodes) = (
+            ConfiguredPartition::new(&[NodeId(1), NodeId(2)], 2),
+            nodes(2, &[]),
+        );
+        set_offline(&mut partition, &nodes, NodeId(1), true, &[]);
+        assert_eq!(
+            (partition.leader, partition.leader_epoch),
+            (Some(NodeId(2)), 1)
+        );
         assert!(!partition.can_commit(&nodes));
-        set_offline(&mut partition, &nodes, 1, false, &[]);
-        assert_eq!((partition.leader, partition.leader_epoch), (Some(2), 1));
+        set_offline(&mut partition, &nodes, NodeId(1), false, &[]);
+        assert_eq!(
+            (partition.leader, partition.leader_epoch),
+            (Some(NodeId(2)), 1)
+        );
         assert!(partition.can_commit(&nodes));
     }
 
     #[test]
     fn a_dead_node_is_not_elected() {
-        let mut partition = ConfiguredPartition::new(&[1, 2], 2);
-        fence(&mut partition, &nodes(2, &[1, 2]), 1, &[]);
+        let mut partition = ConfiguredPartition::new(&[NodeId(1), NodeId(2)], 2);
+        fence(
+            &mut partition,
+            &nodes(2, &[NodeId(1), NodeId(2)]),
+            NodeId(1),
+            &[],
+        );
         assert_eq!(partition.leader, None);
     }
 
     #[test]
     fn a_node_with_a_wrong_clock_leads_only_if_no_other_can() {
-        let mut partition = ConfiguredPartition::new(&[1, 2, 3], 2);
-        fence(&mut partition, &nodes(3, &[1]), 1, &[2]);
-        assert_eq!(partition.leader, Some(3));
-        fence(&mut partition, &nodes(3, &[1, 3]), 3, &[2]);
-        assert_eq!(partition.leader, Some(2));
+        let mut partition = ConfiguredPartition::new(&[NodeId(1), NodeId(2), NodeId(3)], 2);
+        fence(
+            &mut partition,
+            &nodes(3, &[NodeId(1)]),
+            NodeId(1),
+            &[NodeId(2)],
+        );
+        assert_eq!(partition.leader, Some(NodeId(3)));
+        fence(
+            &mut partition,
+            &nodes(3, &[NodeId(1), NodeId(3)]),
+            NodeId(3),
+            &[NodeId(2)],
+        );
+        assert_eq!(partition.leader, Some(NodeId(2)));
     }
 
     #[test]
     fn the_last_member_never_leads_cleanly_after_a_power_loss() {
-        let mut partition = ConfiguredPartition::new(&[1, 2], 2);
+        let mut partition = ConfiguredPartition::new(&[NodeId(1), NodeId(2)], 2);
         for node in [2, 1] {
-            fence(&mut partition, &nodes(2, &[1, 2]), node, &[]);
-            distrust(&mut partition, &nodes(2, &[1, 2]), node, &[]);
+            fence(
+                &mut partition,
+                &nodes(2, &[NodeId(1), NodeId(2)]),
+                NodeId(node),
+                &[],
+            );
+            distrust(
+                &mut partition,
+                &nodes(2, &[NodeId(1), NodeId(2)]),
+                NodeId(node),
+                &[],
+            );
         }
         elect(&mut partition, &nodes(2, &[]), &[]);
-        assert_eq!((partition.leader, &partition.isr), (Some(1), &vec![1]));
+        assert_eq!(
+            (partition.leader, &partition.isr),
+            (Some(NodeId(1)), &vec![NodeId(1)])
+        );
         assert_eq!(partition.unclean_epoch, Some(partition.leader_epoch));
     }
 
@@ -293,30 +351,38 @@ mod tests {
             log_end,
             ..CandidateLog::default()
         };
-        let logs = [log(2, 3, 90), log(3, 4, 50), log(4, 4, 60)];
-        let mut partition = ConfiguredPartition::new(&[1, 2, 3, 4], 2);
-        partition.isr = vec![1];
+        let logs = [
+            log(NodeId(2), 3, 90),
+            log(NodeId(3), 4, 50),
+            log(NodeId(4), 4, 60),
+        ];
+        let mut partition =
+            ConfiguredPartition::new(&[NodeId(1), NodeId(2), NodeId(3), NodeId(4)], 2);
+        partition.isr = vec![NodeId(1)];
         let mut elect =
             |fenced, allowed| elect_unclean(&mut partition, &nodes(4, fenced), &logs, allowed);
         assert_eq!(elect(&[], true), None, "1 is alive");
-        assert_eq!(elect(&[1], false), None, "1 may come back");
-        let chosen = elect(&[1], true).unwrap();
-        assert_eq!((chosen.node, partition.leader), (4, Some(4)));
+        assert_eq!(elect(&[NodeId(1)], false), None, "1 may come back");
+        let chosen = elect(&[NodeId(1)], true).unwrap();
+        assert_eq!(
+            (chosen.node, partition.leader),
+            (NodeId(4), Some(NodeId(4)))
+        );
         assert_eq!(partition.unclean_epoch, Some(partition.leader_epoch));
     }
 
     #[test]
     fn an_empty_node_does_not_win_while_the_survivor_of_a_recovery_is_away() {
-        let mut partition = ConfiguredPartition::new(&[1, 2, 3], 2);
-        (partition.isr, partition.leader, partition.survivor) = (vec![], None, Some(1));
+        let mut partition = ConfiguredPartition::new(&[NodeId(1), NodeId(2), NodeId(3)], 2);
+        (partition.isr, partition.leader, partition.survivor) = (vec![], None, Some(NodeId(1)));
         let logs = [(1, 0, 15), (2, -1, 0)].map(|(node, last_epoch, log_end)| CandidateLog {
-            node,
+            node: NodeId(node),
             last_epoch,
             log_end,
             ..CandidateLog::default()
         });
         assert_eq!(
-            elect_unclean(&mut partition, &nodes(3, &[1]), &logs, true),
+            elect_unclean(&mut partition, &nodes(3, &[NodeId(1)]), &logs, true),
             None
         );
         assert_eq!(
@@ -327,37 +393,42 @@ mod tests {
             elect_unclean(&mut partition, &nodes(3, &[]), &logs, true),
             Some(logs[0])
         );
-        assert_eq!(partition.survivor, Some(1));
-        partition.set_isr(vec![1, 2]);
+        assert_eq!(partition.survivor, Some(NodeId(1)));
+        partition.set_isr(vec![NodeId(1), NodeId(2)]);
         assert_eq!(partition.survivor, None);
     }
 
     #[test]
     fn a_partition_that_a_recovery_has_given_up_waits_for_no_replica() {
-        let mut partition = ConfiguredPartition::new(&[1, 2], 2);
+        let mut partition = ConfiguredPartition::new(&[NodeId(1), NodeId(2)], 2);
         (partition.isr, partition.leader) = (vec![], None);
         partition.unclean_epoch = Some(partition.leader_epoch);
         let empty = CandidateLog {
-            node: 2,
+            node: NodeId(2),
             last_epoch: -1,
             log_end: 0,
             ..CandidateLog::default()
         };
-        let chosen = elect_unclean(&mut partition, &nodes(2, &[1]), &[empty], false);
+        let chosen = elect_unclean(&mut partition, &nodes(2, &[NodeId(1)]), &[empty], false);
         assert_eq!(chosen, Some(empty));
         // A later loss waits for all replicas again.
-        remove_lost(&mut partition, &nodes(2, &[1]), 2, &[]);
+        remove_lost(&mut partition, &nodes(2, &[NodeId(1)]), NodeId(2), &[]);
         assert_eq!(
-            elect_unclean(&mut partition, &nodes(2, &[1]), &[empty], false),
+            elect_unclean(&mut partition, &nodes(2, &[NodeId(1)]), &[empty], false),
             None
         );
     }
 
     #[test]
     fn after_a_power_loss_of_all_replicas_the_longest_log_leads() {
-        let mut partition = ConfiguredPartition::new(&[1, 2], 2);
+        let mut partition = ConfiguredPartition::new(&[NodeId(1), NodeId(2)], 2);
         for node in [1, 2] {
-            remove_lost(&mut partition, &nodes(2, &[1, 2]), node, &[]);
+            remove_lost(
+                &mut partition,
+                &nodes(2, &[NodeId(1), NodeId(2)]),
+                NodeId(node),
+                &[],
+            );
         }
         let log = |node, log_end| CandidateLog {
             node,
@@ -365,9 +436,9 @@ mod tests {
             log_end,
             ..CandidateLog::default()
         };
-        let logs = [log(1, 90), log(2, 95)];
+        let logs = [log(NodeId(1), 90), log(NodeId(2), 95)];
         assert_eq!(
-            elect_unclean(&mut partition, &nodes(2, &[1]), &logs, false),
+            elect_unclean(&mut partition, &nodes(2, &[NodeId(1)]), &logs, false),
             None
         );
         let chosen = elect_unclean(&mut partition, &nodes(2, &[]), &logs, false);

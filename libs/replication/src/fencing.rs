@@ -2,7 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::{BrokerEpoch, Millis, NodeId};
+use common::units::NodeId;
+
+use crate::{BrokerEpoch, Millis};
 
 /// The nodes that report refused connections to a node, and the time of its last heartbeat.
 #[derive(Clone, Debug, Default)]
@@ -77,53 +79,59 @@ mod tests {
 
     #[test]
     fn a_node_that_dies_before_its_first_heartbeat_is_fenced() {
-        let fencing = Fencing::new([1, 2].into_iter(), 500);
+        let fencing = Fencing::new([NodeId(1), NodeId(2)].into_iter(), 500);
         assert!(fencing.silent(2_499, 2_000).is_empty());
-        assert_eq!(fencing.silent(2_500, 2_000), [1, 2]);
+        assert_eq!(fencing.silent(2_500, 2_000), [NodeId(1), NodeId(2)]);
     }
 
     #[test]
     fn two_seconds_of_silence_fence_a_node() {
         let mut fencing = Fencing::default();
-        fencing.on_heartbeat(1, 5, 1_000);
-        fencing.on_heartbeat(2, 6, 2_500);
+        fencing.on_heartbeat(NodeId(1), 5, 1_000);
+        fencing.on_heartbeat(NodeId(2), 6, 2_500);
         assert!(fencing.silent(2_999, 2_000).is_empty());
-        assert_eq!(fencing.silent(3_000, 2_000), [1]);
+        assert_eq!(fencing.silent(3_000, 2_000), [NodeId(1)]);
     }
 
     #[test]
     fn a_new_controller_counts_the_silence_it_knows_of() {
         let mut earlier = Fencing::default();
-        earlier.on_heartbeat(1, 5, 0);
+        earlier.on_heartbeat(NodeId(1), 5, 0);
         let taken_over = earlier.clone();
-        assert_eq!(taken_over.silent(2_000, 2_000), [1]);
+        assert_eq!(taken_over.silent(2_000, 2_000), [NodeId(1)]);
     }
 
     #[test]
     fn refused_connections_of_two_nodes_fence_at_once() {
         let mut fencing = Fencing::default();
-        fencing.on_heartbeat(1, 5, 0);
-        assert!(!fencing.refused(1, 5, 2));
-        assert!(!fencing.refused(1, 5, 2), "one node saw it twice");
-        assert!(fencing.refused(1, 5, 3));
+        fencing.on_heartbeat(NodeId(1), 5, 0);
+        assert!(!fencing.refused(NodeId(1), 5, NodeId(2)));
+        assert!(
+            !fencing.refused(NodeId(1), 5, NodeId(2)),
+            "one node saw it twice"
+        );
+        assert!(fencing.refused(NodeId(1), 5, NodeId(3)));
     }
 
     #[test]
     fn a_late_report_does_not_fence_the_restarted_node() {
         let mut fencing = Fencing::default();
-        fencing.on_heartbeat(1, 5, 0);
-        fencing.refused(1, 5, 2);
-        fencing.on_heartbeat(1, 6, 10);
-        assert!(!fencing.refused(1, 5, 3));
-        assert!(!fencing.refused(1, 6, 3));
+        fencing.on_heartbeat(NodeId(1), 5, 0);
+        fencing.refused(NodeId(1), 5, NodeId(2));
+        fencing.on_heartbeat(NodeId(1), 6, 10);
+        assert!(!fencing.refused(NodeId(1), 5, NodeId(3)));
+        assert!(!fencing.refused(NodeId(1), 6, NodeId(3)));
     }
 
     #[test]
     fn reports_of_two_starts_are_not_added() {
         let mut fencing = Fencing::default();
-        fencing.on_heartbeat(1, 5, 0);
-        assert!(!fencing.refused(1, 5, 2));
-        assert!(!fencing.refused(1, 6, 3), "one node saw it of this start");
-        assert!(fencing.refused(1, 6, 2));
+        fencing.on_heartbeat(NodeId(1), 5, 0);
+        assert!(!fencing.refused(NodeId(1), 5, NodeId(2)));
+        assert!(
+            !fencing.refused(NodeId(1), 6, NodeId(3)),
+            "one node saw it of this start"
+        );
+        assert!(fencing.refused(NodeId(1), 6, NodeId(2)));
     }
 }

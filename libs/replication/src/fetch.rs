@@ -1,11 +1,14 @@
 //! A fetch between replicas, and how the leader validates it.
 
+use common::units::NodeId;
 use serde::{Deserialize, Serialize};
 
-use crate::epochs::{EpochEnd, EpochHistory};
-use crate::log::Offsets;
-use crate::partition::{ConfiguredPartition, Nodes};
-use crate::{BrokerEpoch, LeaderEpoch, NodeId, Offset};
+use crate::{
+    BrokerEpoch, LeaderEpoch, Offset,
+    epochs::{EpochEnd, EpochHistory},
+    log::Offsets,
+    partition::{ConfiguredPartition, Nodes},
+};
 
 /// A follower asks for units from its log end on.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -145,7 +148,7 @@ pub(crate) mod tests {
     /// Returns a fetch of node 2 from `offset` on, where its log is synced.
     pub(crate) fn fetch(offset: Offset) -> FetchRequest {
         FetchRequest {
-            node: 2,
+            node: NodeId(2),
             broker_epoch: 102,
             leader_epoch: 5,
             number: 1,
@@ -167,7 +170,10 @@ pub(crate) mod tests {
     }
 
     fn validate_in_epoch_5(request: &FetchRequest) -> Result<FetchOutcome, FetchRefusal> {
-        validate_with(request, &ConfiguredPartition::new(&[1, 2], 2))
+        validate_with(
+            request,
+            &ConfiguredPartition::new(&[NodeId(1), NodeId(2)], 2),
+        )
     }
 
     #[test]
@@ -219,7 +225,7 @@ pub(crate) mod tests {
             first_kept: 20,
             ..LOG
         };
-        let partition = ConfiguredPartition::new(&[1, 2], 2);
+        let partition = ConfiguredPartition::new(&[NodeId(1), NodeId(2)], 2);
         let validated = |last_epoch| {
             let request = FetchRequest {
                 last_epoch: Some(last_epoch),
@@ -248,8 +254,8 @@ pub(crate) mod tests {
     /// in sync without the records from 50 to 100.
     #[test]
     fn an_empty_log_begins_at_the_first_kept_offset() {
-        let mut partition = ConfiguredPartition::new(&[1, 2], 1);
-        partition.isr = vec![1];
+        let mut partition = ConfiguredPartition::new(&[NodeId(1), NodeId(2)], 1);
+        partition.isr = vec![NodeId(1)];
         for (offset, expected) in [
             (20, FetchOutcome::Append),
             (21, FetchOutcome::BelowFirstKept),

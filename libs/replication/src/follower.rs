@@ -1,11 +1,15 @@
 //! A replica copies the log of its leader.
 
-use crate::epochs::EpochHistory;
-use crate::fetch::{Ack, FetchOutcome, FetchRequest, FetchResponse};
-use crate::log::Offsets;
-use crate::mutant::Mutant;
-use crate::push::Position;
-use crate::{BrokerEpoch, LeaderEpoch, NodeId, Offset};
+use common::units::NodeId;
+
+use crate::{
+    BrokerEpoch, LeaderEpoch, Offset,
+    epochs::EpochHistory,
+    fetch::{Ack, FetchOutcome, FetchRequest, FetchResponse},
+    log::Offsets,
+    mutant::Mutant,
+    push::Position,
+};
 
 /// A replica that follows one leader epoch.
 #[derive(Clone, Debug)]
@@ -232,20 +236,20 @@ mod tests {
     }
 
     fn respond(response: &FetchResponse, unclean_epoch: Option<LeaderEpoch>) -> Decision {
-        let mut follower = Follower::new(2, 102);
+        let mut follower = Follower::new(NodeId(2), 102);
         follower.fetch(&LOG, &epochs());
         follower.respond(response, ONLY, &LOG, epochs, unclean_epoch)
     }
 
     #[test]
     fn only_synced_records_are_acked() {
-        let fetch = Follower::new(2, 102).fetch(&LOG, &epochs());
+        let fetch = Follower::new(NodeId(2), 102).fetch(&LOG, &epochs());
         assert_eq!((fetch.offset, fetch.acked_end), (110, 100));
     }
 
     #[test]
     fn late_responses_are_ignored() {
-        let mut follower = Follower::new(2, 102);
+        let mut follower = Follower::new(NodeId(2), 102);
         follower.fetch(&LOG, &epochs());
         follower.fetch(&LOG, &epochs());
         let late = follower.respond(&response(FetchOutcome::Append), ONLY, &LOG, epochs, None);
@@ -264,7 +268,7 @@ mod tests {
 
     #[test]
     fn only_a_push_at_the_log_end_is_appended() {
-        let mut follower = Follower::new(2, 102);
+        let mut follower = Follower::new(NodeId(2), 102);
         follower.fetch(&LOG, &epochs());
         assert_eq!(push(&mut follower, 110), Step::Append);
         assert_eq!(push(&mut follower, 109), Step::Ignore);
@@ -276,7 +280,7 @@ mod tests {
 
     #[test]
     fn a_new_log_takes_no_push_that_was_meant_for_the_old_one() {
-        let mut follower = Follower::new(2, 102);
+        let mut follower = Follower::new(NodeId(2), 102);
         follower.fetch(&LOG, &epochs());
         follower.start_anew();
         assert_eq!(push(&mut follower, 110), Step::Ignore);
@@ -284,7 +288,7 @@ mod tests {
 
     #[test]
     fn a_sync_is_acked_at_once_if_the_logs_agree() {
-        let mut follower = Follower::new(2, 102);
+        let mut follower = Follower::new(NodeId(2), 102);
         follower.fetch(&LOG, &epochs());
         let synced = Offsets {
             acked_end: 110,

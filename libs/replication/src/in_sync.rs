@@ -2,12 +2,16 @@
 
 use std::collections::BTreeMap;
 
-use crate::fetch::{Ack, FetchRequest};
-use crate::isr_change::{IsrProposal, IsrRefusal};
-use crate::mutant::Mutant;
-use crate::partition::{ConfiguredPartition, Nodes};
-use crate::repair::must_replace;
-use crate::{BrokerEpoch, Millis, NodeId, Offset};
+use common::units::NodeId;
+
+use crate::{
+    BrokerEpoch, Millis, Offset,
+    fetch::{Ack, FetchRequest},
+    isr_change::{IsrProposal, IsrRefusal},
+    mutant::Mutant,
+    partition::{ConfiguredPartition, Nodes},
+    repair::must_replace,
+};
 
 /// A replica is about to join the ISR if it lags by at most this part of `replica.lag.time.max.ms`.
 const JOINING_LAG_PART: Millis = 4;

@@ -1,10 +1,13 @@
 //! The controller validates an ISR that a leader proposes (Kafka's `AlterPartition`).
 
+use common::units::NodeId;
 use serde::{Deserialize, Serialize};
 
-use crate::partition::{ConfiguredPartition, Nodes, Reassignment};
-use crate::repair::must_replace;
-use crate::{BrokerEpoch, LeaderEpoch, NodeId, PartitionEpoch};
+use crate::{
+    BrokerEpoch, LeaderEpoch, PartitionEpoch,
+    partition::{ConfiguredPartition, Nodes, Reassignment},
+    repair::must_replace,
+};
 
 /// An ISR that a leader proposes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -181,10 +184,10 @@ mod tests {
 
     fn proposal(isr: &[NodeId]) -> IsrProposal {
         IsrProposal {
-            leader: 1,
+            leader: NodeId(1),
             leader_epoch: 0,
             partition_epoch: 0,
-            isr: isr.iter().map(|n| (*n, 100 + i64::from(*n))).collect(),
+            isr: isr.iter().map(|n| (*n, 100 + i64::from(n.0))).collect(),
             proven: vec![],
         }
     }
@@ -194,67 +197,72 @@ mod tests {
         proposal: &IsrProposal,
     ) -> Result<ConfiguredPartition, IsrRefusal> {
         let mut changed = partition.clone();
-        change_isr(&mut changed, &nodes(4, &[4]), proposal)?;
+        change_isr(&mut changed, &nodes(4, &[NodeId(4)]), proposal)?;
         Ok(changed)
     }
 
     #[test]
     fn a_partition_with_one_replica_does_not_wait_for_the_survivor_of_a_recovery() {
-        let mut partition = ConfiguredPartition::new(&[1, 2, 3], 2);
-        (partition.isr, partition.survivor) = (vec![1], Some(1));
-        move_to(&mut partition, vec![1, 2]);
-        assert_eq!(partition.survivor, Some(1));
-        move_to(&mut partition, vec![1]);
+        let mut partition = ConfiguredPartition::new(&[NodeId(1), NodeId(2), NodeId(3)], 2);
+        (partition.isr, partition.survivor) = (vec![NodeId(1)], Some(NodeId(1)));
+        move_to(&mut partition, vec![NodeId(1), NodeId(2)]);
+        assert_eq!(partition.survivor, Some(NodeId(1)));
+        move_to(&mut partition, vec![NodeId(1)]);
         assert_eq!(partition.survivor, None);
     }
 
     #[test]
     fn a_replica_that_is_moved_away_and_back_still_lacks_its_ids() {
-        let mut partition = ConfiguredPartition::new(&[1, 2, 3], 2);
-        crate::lacking_ids::lack_ids(&mut partition, 3, 5_000);
-        reassign(&mut partition, &[1, 2]);
+        let mut partition = ConfiguredPartition::new(&[NodeId(1), NodeId(2), NodeId(3)], 2);
+        crate::lacking_ids::lack_ids(&mut partition, NodeId(3), 5_000);
+        reassign(&mut partition, &[NodeId(1), NodeId(2)]);
         assert!(complete_reassignment(&mut partition, &nodes(3, &[])));
-        reassign(&mut partition, &[3, 1, 2]);
-        assert_eq!(partition.lacking_ids.get(&3), Some(&5_000));
+        reassign(&mut partition, &[NodeId(3), NodeId(1), NodeId(2)]);
+        assert_eq!(partition.lacking_ids.get(&NodeId(3)), Some(&5_000));
     }
 
     #[test]
     fn a_repeated_proposal_is_refused() {
-        let partition = ConfiguredPartition::new(&[1, 2, 3], 2);
-        let changed = validate(&partition, &proposal(&[1, 2])).unwrap();
-        assert_eq!(changed.isr, [1, 2]);
-        let repeated = validate(&changed, &proposal(&[1, 2]));
+        let partition = ConfiguredPartition::new(&[NodeId(1), NodeId(2), NodeId(3)], 2);
+        let changed = validate(&partition, &proposal(&[NodeId(1), NodeId(2)])).unwrap();
+        assert_eq!(changed.isr, [NodeId(1), NodeId(2)]);
+        let repeated = validate(&changed, &proposal(&[NodeId(1), NodeId(2)]));
         assert_eq!(repeated, Err(IsrRefusal::StalePartitionEpoch));
     }
 
     #[test]
     fn a_leader_that_knows_more_than_the_controller_is_told_so() {
-        let partition = ConfiguredPartition::new(&[1, 2, 3], 2);
+        let partition = ConfiguredPartition::new(&[NodeId(1), NodeId(2), NodeId(3)], 2);
         let ahead = IsrProposal {
             partition_epoch: 7,
-            ..proposal(&[1, 2])
+            ..proposal(&[NodeId(1), NodeId(2)])
         };
         assert_eq!(validate(&partition, &ahead), Err(IsrRefusal::NotController));
     }
 
     #[test]
     fn isr_never_shrinks_below_the_minimum() {
-        let mut partition = ConfiguredPartition::new(&[1, 2, 3], 2);
-        let small = validate(&partition, &proposal(&[1]));
+        let mut partition = ConfiguredPartition::new(&[NodeId(1), NodeId(2), NodeId(3)], 2);
+        let small = validate(&partition, &proposal(&[NodeId(1)]));
         assert_eq!(small, Err(IsrRefusal::InvalidIsr));
-        partition.isr = vec![1];
+        partition.isr = vec![NodeId(1)];
         partition.min_insync_replicas = 3;
-        let grown = validate(&partition, &proposal(&[1, 2])).unwrap();
-        assert_eq!(grown.isr, [1, 2], "growing is always allowed");
+        let grown = validate(&partition, &proposal(&[NodeId(1), NodeId(2)])).unwrap();
+        assert_eq!(
+            grown.isr,
+            [NodeId(1), NodeId(2)],
+            "growing is always allowed"
+        );
     }
 
     #[test]
     fn a_fenced_or_restarted_replica_does_not_join() {
-        let mut partition = ConfiguredPartition::new(&[1, 2, 3, 4], 2);
-        partition.isr = vec![1, 2];
-        let fenced = validate(&partition, &proposal(&[1, 2, 4]));
+        let mut partition =
+            ConfiguredPartition::new(&[NodeId(1), NodeId(2), NodeId(3), NodeId(4)], 2);
+        partition.isr = vec![NodeId(1), NodeId(2)];
+        let fenced = validate(&partition, &proposal(&[NodeId(1), NodeId(2), NodeId(4)]));
         assert_eq!(fenced, Err(IsrRefusal::IneligibleReplica));
-        let mut restarted = proposal(&[1, 2, 3]);
+        let mut restarted = proposal(&[NodeId(1), NodeId(2), NodeId(3)]);
         restarted.isr[2].1 = 7;
         let restarted = validate(&partition, &restarted);
         assert_eq!(restarted, Err(IsrRefusal::IneligibleReplica));
@@ -262,13 +270,13 @@ mod tests {
 
     #[test]
     fn only_the_current_start_of_a_member_is_proven() {
-        let mut partition = ConfiguredPartition::new(&[1, 2], 2);
-        partition.unproven = vec![2];
+        let mut partition = ConfiguredPartition::new(&[NodeId(1), NodeId(2)], 2);
+        partition.unproven = vec![NodeId(2)];
         let mut proof = IsrProposal {
-            proven: vec![2],
-            ..proposal(&[1, 2])
+            proven: vec![NodeId(2)],
+            ..proposal(&[NodeId(1), NodeId(2)])
         };
-        assert!(validate(&partition, &proof).unwrap().is_intact(2));
+        assert!(validate(&partition, &proof).unwrap().is_intact(NodeId(2)));
         proof.isr[1].1 = 7;
         let restarted = validate(&partition, &proof);
         assert_eq!(restarted, Err(IsrRefusal::IneligibleReplica));
@@ -276,107 +284,127 @@ mod tests {
 
     #[test]
     fn a_move_keeps_the_only_intact_replica() {
-        let (mut unproven, nodes) = (ConfiguredPartition::new(&[1, 2], 2), nodes(2, &[]));
-        reassign(&mut unproven, &[2]);
+        let (mut unproven, nodes) = (
+            ConfiguredPartition::new(&[NodeId(1), NodeId(2)], 2),
+            nodes(2, &[]),
+        );
+        reassign(&mut unproven, &[NodeId(2)]);
         let mut damaged = unproven.clone();
-        (unproven.unproven, damaged.damaged) = (vec![2], vec![2]);
+        (unproven.unproven, damaged.damaged) = (vec![NodeId(2)], vec![NodeId(2)]);
         assert!(!complete_reassignment(&mut unproven, &nodes));
         assert!(!complete_reassignment(&mut damaged, &nodes));
     }
 
     #[test]
     fn old_replicas_stay_until_the_new_ones_are_in_sync() {
-        let mut partition = ConfiguredPartition::new(&[1, 2], 2);
-        reassign(&mut partition, &[2, 3]);
-        assert_eq!(partition.replicas, [1, 2, 3]);
+        let mut partition = ConfiguredPartition::new(&[NodeId(1), NodeId(2)], 2);
+        reassign(&mut partition, &[NodeId(2), NodeId(3)]);
+        assert_eq!(partition.replicas, [NodeId(1), NodeId(2), NodeId(3)]);
         assert!(!complete_reassignment(&mut partition, &nodes(4, &[])));
-        partition.isr.push(3);
+        partition.isr.push(NodeId(3));
         assert!(complete_reassignment(&mut partition, &nodes(4, &[])));
         assert_eq!(partition.leader_epoch, 1, "1 may return with an empty log");
         assert_eq!(
             (partition.state.replicas, partition.state.isr),
-            (vec![2, 3], vec![2, 3])
+            (vec![NodeId(2), NodeId(3)], vec![NodeId(2), NodeId(3)])
         );
     }
 
     #[test]
     fn a_dead_member_of_the_isr_does_not_replace_a_live_one() {
-        let (mut partition, without_2) = (ConfiguredPartition::new(&[1, 2], 2), nodes(3, &[2]));
-        reassign(&mut partition, &[2]);
+        let (mut partition, without_2) = (
+            ConfiguredPartition::new(&[NodeId(1), NodeId(2)], 2),
+            nodes(3, &[NodeId(2)]),
+        );
+        reassign(&mut partition, &[NodeId(2)]);
         assert!(!complete_reassignment(&mut partition, &without_2));
         assert!(
-            !complete_reassignment(&mut partition, &nodes(3, &[1, 2])),
+            !complete_reassignment(&mut partition, &nodes(3, &[NodeId(1), NodeId(2)])),
             "1 only restarts"
         );
         assert!(complete_reassignment(&mut partition, &nodes(3, &[])));
 
-        reassign(&mut partition, &[2, 3]);
+        reassign(&mut partition, &[NodeId(2), NodeId(3)]);
         cancel_reassignment(&mut partition, &without_2);
-        assert_eq!(partition.replicas, [2, 3], "3 may have the last records");
+        assert_eq!(
+            partition.replicas,
+            [NodeId(2), NodeId(3)],
+            "3 may have the last records"
+        );
         assert!(complete_reassignment(&mut partition, &nodes(3, &[])));
-        reassign(&mut partition, &[1, 3]);
-        partition.isr.push(3);
+        reassign(&mut partition, &[NodeId(1), NodeId(3)]);
+        partition.isr.push(NodeId(3));
         cancel_reassignment(&mut partition, &without_2);
         assert!(!complete_reassignment(&mut partition, &without_2));
     }
 
     #[test]
     fn a_new_order_does_not_wait_for_a_dead_replica() {
-        let mut partition = ConfiguredPartition::new(&[1, 2, 3], 2);
-        partition.isr = vec![1, 2];
-        reassign(&mut partition, &[2, 1, 3]);
-        assert!(complete_reassignment(&mut partition, &nodes(3, &[3])));
+        let mut partition = ConfiguredPartition::new(&[NodeId(1), NodeId(2), NodeId(3)], 2);
+        partition.isr = vec![NodeId(1), NodeId(2)];
+        reassign(&mut partition, &[NodeId(2), NodeId(1), NodeId(3)]);
+        assert!(complete_reassignment(
+            &mut partition,
+            &nodes(3, &[NodeId(3)])
+        ));
     }
 
     #[test]
     fn a_partition_that_gets_more_replicas_takes_writes_meanwhile() {
-        let mut partition = ConfiguredPartition::new(&[1], 2);
-        reassign(&mut partition, &[1, 2, 3]);
+        let mut partition = ConfiguredPartition::new(&[NodeId(1)], 2);
+        reassign(&mut partition, &[NodeId(1), NodeId(2), NodeId(3)]);
         assert!(partition.can_commit(&nodes(3, &[])));
-        partition.isr = vec![1, 2, 3];
+        partition.isr = vec![NodeId(1), NodeId(2), NodeId(3)];
         complete_reassignment(&mut partition, &nodes(4, &[]));
-        assert!(!partition.can_commit(&nodes(3, &[2, 3])));
+        assert!(!partition.can_commit(&nodes(3, &[NodeId(2), NodeId(3)])));
     }
 
     #[test]
     fn a_cancelled_reassignment_keeps_enough_replicas() {
-        let mut partition = ConfiguredPartition::new(&[1, 2], 2);
-        reassign(&mut partition, &[3, 4]);
-        partition.isr = vec![1, 3];
+        let mut partition = ConfiguredPartition::new(&[NodeId(1), NodeId(2)], 2);
+        reassign(&mut partition, &[NodeId(3), NodeId(4)]);
+        partition.isr = vec![NodeId(1), NodeId(3)];
         cancel_reassignment(&mut partition, &nodes(4, &[]));
-        assert_eq!(partition.isr, [1, 3], "2 is not in sync, so 3 stays");
-        partition.isr = vec![1, 2, 3];
+        assert_eq!(
+            partition.isr,
+            [NodeId(1), NodeId(3)],
+            "2 is not in sync, so 3 stays"
+        );
+        partition.isr = vec![NodeId(1), NodeId(2), NodeId(3)];
         assert!(complete_reassignment(&mut partition, &nodes(4, &[])));
         assert_eq!(
             (partition.state.replicas, partition.state.isr),
-            (vec![1, 2], vec![1, 2])
+            (vec![NodeId(1), NodeId(2)], vec![NodeId(1), NodeId(2)])
         );
     }
 
     /// The log of 1 failed, so the partition moved to 3. If 1 gets a replica again, it has a new log.
     #[test]
     fn a_replica_that_left_is_not_offline_when_it_returns() {
-        let mut partition = ConfiguredPartition::new(&[1, 2], 1);
-        partition.offline = vec![1];
-        partition.isr = vec![2, 3];
-        reassign(&mut partition, &[2, 3]);
+        let mut partition = ConfiguredPartition::new(&[NodeId(1), NodeId(2)], 1);
+        partition.offline = vec![NodeId(1)];
+        partition.isr = vec![NodeId(2), NodeId(3)];
+        reassign(&mut partition, &[NodeId(2), NodeId(3)]);
         assert!(complete_reassignment(&mut partition, &nodes(4, &[])));
-        reassign(&mut partition, &[1, 2, 3]);
-        assert!(partition.is_available(&nodes(3, &[]), 1));
+        reassign(&mut partition, &[NodeId(1), NodeId(2), NodeId(3)]);
+        assert!(partition.is_available(&nodes(3, &[]), NodeId(1)));
     }
 
     #[test]
     fn a_cancelled_reassignment_does_not_wait_for_a_dead_replica() {
-        let mut partition = ConfiguredPartition::new(&[1, 2, 3], 2);
-        reassign(&mut partition, &[4]);
-        partition.isr = vec![1, 4];
+        let mut partition = ConfiguredPartition::new(&[NodeId(1), NodeId(2), NodeId(3)], 2);
+        reassign(&mut partition, &[NodeId(4)]);
+        partition.isr = vec![NodeId(1), NodeId(4)];
         cancel_reassignment(&mut partition, &nodes(4, &[]));
         assert!(!complete_reassignment(&mut partition, &nodes(4, &[])));
-        partition.isr = vec![1, 4, 2];
+        partition.isr = vec![NodeId(1), NodeId(4), NodeId(2)];
         assert!(complete_reassignment(&mut partition, &nodes(4, &[])));
         assert_eq!(
             (partition.state.replicas, partition.state.isr),
-            (vec![1, 2, 3], vec![1, 2])
+            (
+                vec![NodeId(1), NodeId(2), NodeId(3)],
+                vec![NodeId(1), NodeId(2)]
+            )
         );
     }
 }

@@ -2,8 +2,12 @@
 //!
 //! A marked replica decides about no id. While another one has more ids, it leads only if that one cannot, and lets no move end.
 
-use crate::partition::{ConfiguredPartition, PartitionState};
-use crate::{Millis, NodeId, PartitionEpoch};
+use common::units::NodeId;
+
+use crate::{
+    Millis, PartitionEpoch,
+    partition::{ConfiguredPartition, PartitionState},
+};
 
 /// Why a replica cannot recognize all duplicates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -117,19 +121,27 @@ mod tests {
     fn all_replicas_get_the_most_ids_whoever_leads_or_is_drained() {
         let all = nodes(3, &[]);
         for marks in 0..27 {
-            for drained in [&[][..], &[1], &[2], &[3], &[1, 2], &[1, 3], &[2, 3]] {
-                let mut partition = ConfiguredPartition::new(&[1, 2, 3], 2);
+            for drained in [
+                &[][..],
+                &[NodeId(1)],
+                &[NodeId(2)],
+                &[NodeId(3)],
+                &[NodeId(1), NodeId(2)],
+                &[NodeId(1), NodeId(3)],
+                &[NodeId(2), NodeId(3)],
+            ] {
+                let mut partition = ConfiguredPartition::new(&[NodeId(1), NodeId(2), NodeId(3)], 2);
                 let times = [marks % 3, marks / 3 % 3, marks / 9];
                 for (node, time) in (1..).zip(times).filter(|(_, time)| *time > 0) {
-                    lack_ids(&mut partition, node, time);
+                    lack_ids(&mut partition, NodeId(node), time);
                 }
                 elect(&mut partition, &all, drained);
                 for node in 1..=3 {
                     improve_leader(&mut partition, &all, drained);
                     assert!(!partition.awaits_ids(partition.leader_id()));
-                    copy(&mut partition, node);
+                    copy(&mut partition, NodeId(node));
                     let fewest = times.iter().min().filter(|time| **time > 0);
-                    assert_eq!(partition.lacking_ids.get(&node), fewest);
+                    assert_eq!(partition.lacking_ids.get(&NodeId(node)), fewest);
                 }
             }
         }
@@ -137,12 +149,13 @@ mod tests {
 
     #[test]
     fn only_ids_that_all_replicas_lack_are_lost_and_can_be_freed() {
-        let mut partition = ConfiguredPartition::new(&[1, 2], 1);
-        let lacks = |partition: &ConfiguredPartition| [1, 2].map(|node| partition.lack_of(node));
-        lack_ids(&mut partition, 2, 5_000);
+        let mut partition = ConfiguredPartition::new(&[NodeId(1), NodeId(2)], 1);
+        let lacks =
+            |partition: &ConfiguredPartition| [1, 2].map(|node| partition.lack_of(NodeId(node)));
+        lack_ids(&mut partition, NodeId(2), 5_000);
         free_lost_ids(&mut partition);
         assert_eq!(lacks(&partition), [None, Some(Lack::Awaited)]);
-        lack_ids(&mut partition, 1, 6_000);
+        lack_ids(&mut partition, NodeId(1), 6_000);
         assert_eq!(lacks(&partition), [Some(Lack::Awaited), Some(Lack::Lost)]);
         free_lost_ids(&mut partition);
         assert_eq!(lacks(&partition), [Some(Lack::Awaited), None]);
@@ -150,63 +163,69 @@ mod tests {
 
     #[test]
     fn a_damaged_leader_stays_until_another_replica_has_its_ids() {
-        let mut partition = ConfiguredPartition::new(&[1, 2], 1);
-        lack_ids(&mut partition, 2, 5_000);
-        partition.damaged.push(1);
-        for leader in [1, 2] {
+        let mut partition = ConfiguredPartition::new(&[NodeId(1), NodeId(2)], 1);
+        lack_ids(&mut partition, NodeId(2), 5_000);
+        partition.damaged.push(NodeId(1));
+        for leader in [NodeId(1), NodeId(2)] {
             elect(&mut partition, &nodes(2, &[]), &[]);
             assert_eq!(partition.leader, Some(leader));
-            copy(&mut partition, 2);
+            copy(&mut partition, NodeId(2));
         }
     }
 
     #[test]
     fn a_move_keeps_the_last_replica_with_the_ids_also_while_it_is_away() {
-        let mut partition = ConfiguredPartition::new(&[1], 1);
-        reassign(&mut partition, &[2]);
-        lack_ids(&mut partition, 2, 5_000);
-        partition.set_isr(vec![1, 2]);
+        let mut partition = ConfiguredPartition::new(&[NodeId(1)], 1);
+        reassign(&mut partition, &[NodeId(2)]);
+        lack_ids(&mut partition, NodeId(2), 5_000);
+        partition.set_isr(vec![NodeId(1), NodeId(2)]);
         assert!(!complete_reassignment(&mut partition, &nodes(2, &[])));
-        fence(&mut partition, &nodes(2, &[1]), 1, &[]);
-        assert!(!complete_reassignment(&mut partition, &nodes(2, &[1])));
-        assert!(partition.leader == Some(2) && partition.awaits_ids(2));
-        partition.set_isr(vec![1, 2]);
+        fence(&mut partition, &nodes(2, &[NodeId(1)]), NodeId(1), &[]);
+        assert!(!complete_reassignment(
+            &mut partition,
+            &nodes(2, &[NodeId(1)])
+        ));
+        assert!(partition.leader == Some(NodeId(2)) && partition.awaits_ids(NodeId(2)));
+        partition.set_isr(vec![NodeId(1), NodeId(2)]);
         elect(&mut partition, &nodes(2, &[]), &[]);
-        copy(&mut partition, 2);
+        copy(&mut partition, NodeId(2));
         assert!(complete_reassignment(&mut partition, &nodes(2, &[])));
     }
 
     #[test]
     fn a_late_report_removes_no_later_mark() {
-        let mut partition = ConfiguredPartition::new(&[1, 2], 1);
-        lack_ids(&mut partition, 2, 5_000);
+        let mut partition = ConfiguredPartition::new(&[NodeId(1), NodeId(2)], 1);
+        lack_ids(&mut partition, NodeId(2), 5_000);
         let epoch = partition.partition_epoch;
-        note_copy(&mut partition, 2, epoch);
-        lack_ids(&mut partition, 2, 5_000);
-        note_copy(&mut partition, 2, epoch);
-        assert!(partition.awaits_ids(2));
+        note_copy(&mut partition, NodeId(2), epoch);
+        lack_ids(&mut partition, NodeId(2), 5_000);
+        note_copy(&mut partition, NodeId(2), epoch);
+        assert!(partition.awaits_ids(NodeId(2)));
     }
 
     #[test]
     fn without_copies_a_replica_that_lacks_ids_leads_if_no_other_can() {
-        let mut partition = ConfiguredPartition::new(&[1, 2, 3], 2);
+        let mut partition = ConfiguredPartition::new(&[NodeId(1), NodeId(2), NodeId(3)], 2);
         partition.copies_ids = false;
-        lack_ids(&mut partition, 2, 5_000);
-        fence(&mut partition, &nodes(3, &[1]), 1, &[]);
-        assert_eq!(partition.leader, Some(3));
-        improve_leader(&mut partition, &nodes(3, &[1]), &[3]);
-        assert_eq!(partition.leader, Some(2), "3 is drained");
-        improve_leader(&mut partition, &nodes(3, &[1]), &[]);
-        assert_eq!(partition.leader, Some(3));
+        lack_ids(&mut partition, NodeId(2), 5_000);
+        fence(&mut partition, &nodes(3, &[NodeId(1)]), NodeId(1), &[]);
+        assert_eq!(partition.leader, Some(NodeId(3)));
+        improve_leader(&mut partition, &nodes(3, &[NodeId(1)]), &[NodeId(3)]);
+        assert_eq!(partition.leader, Some(NodeId(2)), "3 is drained");
+        improve_leader(&mut partition, &nodes(3, &[NodeId(1)]), &[]);
+        assert_eq!(partition.leader, Some(NodeId(3)));
     }
 
     #[test]
     fn the_first_replica_leads_again_when_the_ids_that_it_lacks_have_expired() {
-        let (mut partition, nodes) = (ConfiguredPartition::new(&[1, 2], 2), nodes(2, &[]));
-        lack_ids(&mut partition, 1, 5_000);
-        lack_ids(&mut partition, 1, 4_000);
-        for (expired, leader) in [(4_999, 2), (5_000, 1)] {
-            expire_ids(&mut partition, 1, expired);
+        let (mut partition, nodes) = (
+            ConfiguredPartition::new(&[NodeId(1), NodeId(2)], 2),
+            nodes(2, &[]),
+        );
+        lack_ids(&mut partition, NodeId(1), 5_000);
+        lack_ids(&mut partition, NodeId(1), 4_000);
+        for (expired, leader) in [(4_999, NodeId(2)), (5_000, NodeId(1))] {
+            expire_ids(&mut partition, NodeId(1), expired);
             improve_leader(&mut partition, &nodes, &[]);
             assert_eq!(partition.leader, Some(leader));
         }

@@ -35,8 +35,6 @@ pub mod simulator;
 pub mod takeover;
 pub mod waits;
 
-/// A node's stable id, `node.id`.
-pub type NodeId = i32;
 /// A position in a partition's log.
 pub type Offset = i64;
 /// Counts the leaders of a partition. (Leader epoch, offset) identifies one record for ever.

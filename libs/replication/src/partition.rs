@@ -5,9 +5,10 @@ use std::{
     ops::{Deref, DerefMut},
 };
 
+use common::units::NodeId;
 use serde::{Deserialize, Serialize};
 
-use crate::{BrokerEpoch, LeaderEpoch, Millis, NodeId, PartitionEpoch};
+use crate::{BrokerEpoch, LeaderEpoch, Millis, PartitionEpoch};
 
 /// A node, as far as the rules depend on it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -53,7 +54,7 @@ impl From<Reassignment> for [Vec<NodeId>; 2] {
 }
 
 /// The id that Kafka's protocol and the stored metadata have in the place of a leader.
-const NO_LEADER: NodeId = -1;
+const NO_LEADER: NodeId = NodeId::NONE;
 
 /// A partition, as the metadata stores it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -116,7 +117,7 @@ mod stored_leader {
     pub(super) fn deserialize<'de, D: Deserializer<'de>>(
         from: D,
     ) -> Result<Option<NodeId>, D::Error> {
-        NodeId::deserialize(from).map(|id| (id >= 0).then_some(id))
+        NodeId::deserialize(from).map(|id| (id >= NodeId(0)).then_some(id))
     }
 }
 
@@ -295,30 +296,33 @@ pub(crate) mod tests {
     use super::*;
 
     /// Returns nodes 1 to `count`, with broker epochs 101, 102 and so on. Those in `fenced` are fenced.
-    pub(crate) fn nodes(count: NodeId, fenced: &[NodeId]) -> Nodes {
+    pub(crate) fn nodes(count: i32, fenced: &[NodeId]) -> Nodes {
         let state = |id: NodeId| NodeState {
             start: 1,
-            broker_epoch: 100 + i64::from(id),
+            broker_epoch: 100 + i64::from(id.0),
             fenced: fenced.contains(&id),
             delays_commits: false,
         };
-        (1..=count).map(|id| (id, state(id))).collect()
+        (1..=count).map(NodeId).map(|id| (id, state(id))).collect()
     }
 
     #[test]
     fn isr_keeps_the_minimum_with_dead_members() {
-        let mut partition = ConfiguredPartition::new(&[1, 2, 3], 2);
-        assert!(partition.shrink_isr(3));
-        assert!(!partition.shrink_isr(2));
-        assert_eq!(partition.isr, [1, 2]);
-        assert_eq!(partition.live_isr(&nodes(3, &[2])), [1]);
+        let mut partition = ConfiguredPartition::new(&[NodeId(1), NodeId(2), NodeId(3)], 2);
+        assert!(partition.shrink_isr(NodeId(3)));
+        assert!(!partition.shrink_isr(NodeId(2)));
+        assert_eq!(partition.isr, [NodeId(1), NodeId(2)]);
+        assert_eq!(partition.live_isr(&nodes(3, &[NodeId(2)])), [NodeId(1)]);
     }
 
     #[test]
     fn below_the_minimum_nothing_is_accepted_or_fired() {
-        let partition = ConfiguredPartition::new(&[1, 2, 3], 2);
-        assert!(partition.can_commit(&nodes(3, &[2])));
-        assert!(!partition.can_commit(&nodes(3, &[2, 3])));
-        assert!(ConfiguredPartition::new(&[1], 2).can_commit(&nodes(3, &[2, 3])));
+        let partition = ConfiguredPartition::new(&[NodeId(1), NodeId(2), NodeId(3)], 2);
+        assert!(partition.can_commit(&nodes(3, &[NodeId(2)])));
+        assert!(!partition.can_commit(&nodes(3, &[NodeId(2), NodeId(3)])));
+        assert!(
+            ConfiguredPartition::new(&[NodeId(1)], 2)
+                .can_commit(&nodes(3, &[NodeId(2), NodeId(3)]))
+        );
     }
 }

@@ -1,10 +1,13 @@
 //! The controller registers a node that has started. Lost disks and restored copies are found here.
 
+use common::units::NodeId;
 use serde::{Deserialize, Serialize};
 
-use crate::mutant::Mutant;
-use crate::partition::{NodeState, Nodes, is_live};
-use crate::{BrokerEpoch, NodeId};
+use crate::{
+    BrokerEpoch,
+    mutant::Mutant,
+    partition::{NodeState, Nodes, is_live},
+};
 
 /// The registration of a node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -75,7 +78,7 @@ mod tests {
 
     fn start(start: u64, earlier: &[u64], replaces: Option<u64>) -> Registration {
         Registration {
-            node: 1,
+            node: NodeId(1),
             start,
             earlier: earlier.to_vec(),
             replaces,
@@ -120,11 +123,11 @@ mod tests {
     #[test]
     fn an_empty_node_replaces_only_a_dead_one() {
         let mut nodes = nodes();
-        nodes.get_mut(&1).unwrap().fenced = false;
+        nodes.get_mut(&NodeId(1)).unwrap().fenced = false;
         let empty = start(8, &[], Some(7));
         let alive = register(&mut nodes, &empty, 2);
         assert_eq!(alive, Err(RegistrationRefusal::NodeIsAlive));
-        nodes.get_mut(&1).unwrap().fenced = true;
+        nodes.get_mut(&NodeId(1)).unwrap().fenced = true;
         assert_eq!(register(&mut nodes, &empty, 2), Ok(true));
     }
 }

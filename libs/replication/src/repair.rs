@@ -7,10 +7,13 @@
 //!
 //! If a passing fault has marked all replicas, none is a source. Then the leader's mark goes when a scrub has read its whole log without finding damage.
 
+use common::units::NodeId;
 use serde::{Deserialize, Serialize};
 
-use crate::partition::{ConfiguredPartition, Nodes, PartitionState};
-use crate::{NodeId, PartitionEpoch};
+use crate::{
+    PartitionEpoch,
+    partition::{ConfiguredPartition, Nodes, PartitionState},
+};
 
 /// A node's message to the controller about damage in its replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -141,69 +144,93 @@ mod tests {
 
     #[test]
     fn a_damaged_leader_resigns_and_replaces_its_log_in_a_new_epoch() {
-        let (mut partition, nodes) = (ConfiguredPartition::new(&[1, 2, 3], 2), nodes(3, &[]));
-        damage(&mut partition, &nodes, 1);
-        assert_eq!((partition.leader, &partition.isr), (Some(2), &vec![2, 3]));
-        assert!(must_replace(&partition, 1));
-        let replaced = next_report(&partition, 1, Condition::Replaced).unwrap();
-        apply_report(&mut partition, 1, replaced);
-        assert_eq!((partition.leader, partition.leader_epoch), (Some(2), 3));
-        assert!(!must_replace(&partition, 1));
-        damage(&mut partition, &nodes, 1);
-        apply_report(&mut partition, 1, replaced);
-        assert!(must_replace(&partition, 1), "a late copy of the report");
+        let (mut partition, nodes) = (
+            ConfiguredPartition::new(&[NodeId(1), NodeId(2), NodeId(3)], 2),
+            nodes(3, &[]),
+        );
+        damage(&mut partition, &nodes, NodeId(1));
+        assert_eq!(
+            (partition.leader, &partition.isr),
+            (Some(NodeId(2)), &vec![NodeId(2), NodeId(3)])
+        );
+        assert!(must_replace(&partition, NodeId(1)));
+        let replaced = next_report(&partition, NodeId(1), Condition::Replaced).unwrap();
+        apply_report(&mut partition, NodeId(1), replaced);
+        assert_eq!(
+            (partition.leader, partition.leader_epoch),
+            (Some(NodeId(2)), 3)
+        );
+        assert!(!must_replace(&partition, NodeId(1)));
+        damage(&mut partition, &nodes, NodeId(1));
+        apply_report(&mut partition, NodeId(1), replaced);
+        assert!(
+            must_replace(&partition, NodeId(1)),
+            "a late copy of the report"
+        );
     }
 
     #[test]
     fn a_damaged_replica_confirms_writes_until_another_one_can() {
-        let mut partition = ConfiguredPartition::new(&[1, 2, 3], 2);
-        partition.set_isr(vec![1, 2]);
-        damage(&mut partition, &nodes(3, &[3]), 1);
-        assert_eq!((partition.leader, &partition.isr), (Some(2), &vec![1, 2]));
-        assert!(!must_replace(&partition, 1));
-        partition.set_isr(vec![1, 2, 3]);
+        let mut partition = ConfiguredPartition::new(&[NodeId(1), NodeId(2), NodeId(3)], 2);
+        partition.set_isr(vec![NodeId(1), NodeId(2)]);
+        damage(&mut partition, &nodes(3, &[NodeId(3)]), NodeId(1));
+        assert_eq!(
+            (partition.leader, &partition.isr),
+            (Some(NodeId(2)), &vec![NodeId(1), NodeId(2)])
+        );
+        assert!(!must_replace(&partition, NodeId(1)));
+        partition.set_isr(vec![NodeId(1), NodeId(2), NodeId(3)]);
         elect(&mut partition, &nodes(3, &[]), &[]);
-        assert!(must_replace(&partition, 1));
+        assert!(must_replace(&partition, NodeId(1)));
     }
 
     #[test]
     fn one_of_two_replicas_is_repaired_though_writes_wait() {
-        let mut partition = ConfiguredPartition::new(&[1, 2], 2);
-        damage(&mut partition, &nodes(2, &[]), 2);
-        assert!(must_replace(&partition, 2));
+        let mut partition = ConfiguredPartition::new(&[NodeId(1), NodeId(2)], 2);
+        damage(&mut partition, &nodes(2, &[]), NodeId(2));
+        assert!(must_replace(&partition, NodeId(2)));
     }
 
     #[test]
     fn a_leader_that_was_not_compared_is_a_source() {
-        let mut partition = ConfiguredPartition::new(&[1, 2], 2);
-        (partition.unproven, partition.offline) = (vec![1], vec![2]);
-        damage(&mut partition, &nodes(2, &[]), 2);
-        assert!(must_replace(&partition, 2));
+        let mut partition = ConfiguredPartition::new(&[NodeId(1), NodeId(2)], 2);
+        (partition.unproven, partition.offline) = (vec![NodeId(1)], vec![NodeId(2)]);
+        damage(&mut partition, &nodes(2, &[]), NodeId(2));
+        assert!(must_replace(&partition, NodeId(2)));
     }
 
     #[test]
     fn a_scrubbed_leader_becomes_the_source_if_all_replicas_are_marked() {
-        let (mut partition, nodes) = (ConfiguredPartition::new(&[1, 2], 2), nodes(2, &[]));
-        partition.damaged = vec![1, 2];
-        assert_eq!(next_report(&partition, 2, Condition::Scrubbed), None);
-        let intact = next_report(&partition, 1, Condition::Scrubbed).unwrap();
-        apply_report(&mut partition, 1, intact);
+        let (mut partition, nodes) = (
+            ConfiguredPartition::new(&[NodeId(1), NodeId(2)], 2),
+            nodes(2, &[]),
+        );
+        partition.damaged = vec![NodeId(1), NodeId(2)];
+        assert_eq!(
+            next_report(&partition, NodeId(2), Condition::Scrubbed),
+            None
+        );
+        let intact = next_report(&partition, NodeId(1), Condition::Scrubbed).unwrap();
+        apply_report(&mut partition, NodeId(1), intact);
         elect(&mut partition, &nodes, &[]);
-        assert!(partition.is_intact(1) && must_replace(&partition, 2));
+        assert!(partition.is_intact(NodeId(1)) && must_replace(&partition, NodeId(2)));
     }
 
     #[test]
     fn nothing_is_replaced_without_an_intact_leader() {
-        let mut partition = ConfiguredPartition::new(&[1, 2], 2);
-        let without_2 = nodes(2, &[2]);
-        damage(&mut partition, &without_2, 1);
-        assert_eq!(partition.leader, Some(1), "it serves what it can");
+        let mut partition = ConfiguredPartition::new(&[NodeId(1), NodeId(2)], 2);
+        let without_2 = nodes(2, &[NodeId(2)]);
+        damage(&mut partition, &without_2, NodeId(1));
+        assert_eq!(partition.leader, Some(NodeId(1)), "it serves what it can");
         let mut closed = partition.clone();
-        set_offline(&mut closed, &without_2, 1, true, &[]);
-        assert_eq!((closed.leader, &closed.isr), (None, &vec![2]));
-        assert!(!must_replace(&closed, 1));
-        apply_report(&mut partition, 2, Report::Damaged);
+        set_offline(&mut closed, &without_2, NodeId(1), true, &[]);
+        assert_eq!((closed.leader, &closed.isr), (None, &vec![NodeId(2)]));
+        assert!(!must_replace(&closed, NodeId(1)));
+        apply_report(&mut partition, NodeId(2), Report::Damaged);
         elect(&mut partition, &nodes(2, &[]), &[]);
-        assert_eq!((partition.leader, &partition.isr), (Some(1), &vec![1, 2]));
+        assert_eq!(
+            (partition.leader, &partition.isr),
+            (Some(NodeId(1)), &vec![NodeId(1), NodeId(2)])
+        );
     }
 }

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use anyhow::{Error, ensure};
-use common::units::{LeaderEpoch, PartitionKey};
+use common::units::{LeaderEpoch, NodeId, PartitionKey};
 use futures::future::join_all;
 use metadata::{
     BackupCommand, Command, Image, KnownGeneration, SHARE_GROUP_STATE, TRANSACTION_STATE, Topic,
@@ -42,7 +42,7 @@ struct Round<'a> {
 fn leaders(
     image: &Image,
     is_wanted: impl Fn(&Topic) -> bool,
-) -> BTreeMap<PartitionKey, (Option<i32>, LeaderEpoch)> {
+) -> BTreeMap<PartitionKey, (Option<NodeId>, LeaderEpoch)> {
     let topics = image.topics.values().filter(|topic| is_wanted(topic));
     let all = topics.flat_map(|topic| {
         (0..).zip(&topic.partitions).map(|(index, state)| {
@@ -59,7 +59,7 @@ fn leaders(
 }
 
 /// Returns what a node does in a stage.
-fn step_of_stage(image: &Image, stage: Stage, node: i32) -> Step {
+fn step_of_stage(image: &Image, stage: Stage, node: NodeId) -> Step {
     let cut = |is_wanted: fn(&Topic) -> bool| {
         let partitions = leaders(image, is_wanted).into_iter();
         let led = partitions.filter(|(_, (leader, _))| *leader == Some(node));
@@ -101,7 +101,7 @@ async fn latest_image(node: &Node) -> anyhow::Result<Arc<Image>> {
     Ok(node.metadata.image())
 }
 
-async fn call(node: Arc<Node>, id: i32, round: Uuid, step: Step) -> anyhow::Result<Uploaded> {
+async fn call(node: Arc<Node>, id: NodeId, round: Uuid, step: Step) -> anyhow::Result<Uploaded> {
     let time = if matches!(step, Step::Upload { .. }) {
         UPLOAD_TIMEOUT
     } else {
@@ -151,7 +151,7 @@ impl<'a> Round<'a> {
     }
 
     /// Lets all live nodes take a step, and returns the results of those that succeed.
-    async fn on_all(&mut self, step_of: impl Fn(i32) -> Step) -> Vec<(i32, Uploaded)> {
+    async fn on_all(&mut self, step_of: impl Fn(NodeId) -> Step) -> Vec<(NodeId, Uploaded)> {
         let ids: Vec<_> = self.image.live_brokers().map(|(id, _)| id).collect();
         // A connection runs where it was opened, and the thread of backups blocks.
         let calls: Vec<_> = ids

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use common::units::NodeId;
+
 /// A stage of a round. All live nodes finish it before the next one begins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Stage {
@@ -23,7 +25,7 @@ pub(crate) enum Source {
     /// The metadata of the cluster.
     Cluster,
     /// The node with this id.
-    Node(i32),
+    Node(NodeId),
 }
 
 /// How far a round is, and why its point is partial.
@@ -113,7 +115,7 @@ mod tests {
         let mut stages = Stages::new(needs_pause);
         while let Some(stage) = stages.next() {
             if Some(stage) == fails_at {
-                stages.note(Source::Node(2), "it is slow");
+                stages.note(Source::Node(NodeId(2)), "it is slow");
             }
             stages.finish(stage);
         }

@@ -1,5 +1,6 @@
 //! Requests of clients to the controller.
 
+use common::units::NodeId;
 use metadata::{Quorum, QuorumReplica};
 
 use crate::{
@@ -16,7 +17,7 @@ pub struct Election {
     /// The leader epoch that the election ends. If another one has begun, nothing changes.
     pub leader_epoch: i32,
     /// The broker that shall lead.
-    pub leader: i32,
+    pub leader: NodeId,
 }
 
 impl ClusterMember {

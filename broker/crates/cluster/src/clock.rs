@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use common::units::TimestampMs;
+use common::units::{NodeId, TimestampMs};
 use parking_lot::Mutex;
 use replication::clocks::{Clocks, Now, Verdict};
 use scheduler::{Agreement, Clock, SystemClock, TimeBounds};
@@ -20,7 +20,7 @@ pub struct ClusterClock {
 struct State {
     clocks: Clocks,
     /// The other nodes of the cluster, also the lost ones.
-    others: BTreeSet<i32>,
+    others: BTreeSet<NodeId>,
     /// Whether this node can serve clients while all others are lost: it is the only voter.
     may_serve_alone: bool,
     /// The last verdict that was logged.
@@ -85,14 +85,14 @@ impl ClusterClock {
     }
 
     /// Takes over which other nodes the cluster has, and whether this node is its only voter.
-    pub(super) fn set_members(&self, others: BTreeSet<i32>, is_only_voter: bool) {
+    pub(super) fn set_members(&self, others: BTreeSet<NodeId>, is_only_voter: bool) {
         let mut state = self.state.lock();
         state.clocks.retain(|node| others.contains(&node));
         (state.others, state.may_serve_alone) = (others, is_only_voter);
     }
 
     /// Notes the time that another node's clock showed when it sent a heartbeat, or answered one.
-    pub(super) fn measure(&self, node: i32, wall_ms: i64) {
+    pub(super) fn measure(&self, node: NodeId, wall_ms: i64) {
         let now = self.now();
         let mut state = self.state.lock();
         if state.others.contains(&node) {
@@ -155,23 +155,23 @@ mod tests {
         );
         assert!(clock.expiry_time() >= Some(before), "a cluster of one node");
 
-        clock.set_members([2].into(), true);
+        clock.set_members([NodeId(2)].into(), true);
         assert_eq!(clock.bounds().agreement, Agreement::Unconfirmed);
         assert!(clock.earliest() >= before && clock.expiry_time().is_none());
 
-        clock.set_members([2, 3].into(), false);
+        clock.set_members([NodeId(2), NodeId(3)].into(), false);
         assert_eq!((clock.earliest().0, clock.expiry_time()), (0, None));
 
-        clock.measure(2, before.0 - 3_600_000);
+        clock.measure(NodeId(2), before.0 - 3_600_000);
         assert_eq!(
             (clock.verdict(), clock.expiry_time()),
             (Verdict::Disputed, None)
         );
         assert!(clock.earliest() < before && clock.wall() >= before);
 
-        clock.measure(4, before.0);
+        clock.measure(NodeId(4), before.0);
         assert_eq!(clock.verdict(), Verdict::Disputed, "no member");
-        clock.measure(3, SystemClock.wall().0 + 10);
+        clock.measure(NodeId(3), SystemClock.wall().0 + 10);
         assert_eq!(clock.verdict(), Verdict::Right);
         assert!(clock.expiry_time() >= Some(before));
         assert!(clock.behind_machine_ms() < 1_000);

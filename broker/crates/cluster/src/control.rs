@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use common::units::NodeId;
 use metadata::{Quorum, QuorumReplica};
 use peers::level::Level;
 use replication::{
@@ -22,7 +23,7 @@ pub(super) enum ControlRequest {
     /// The node has opened its logs, and can serve clients.
     Ready {
         /// The node.
-        node: i32,
+        node: NodeId,
         /// The broker epoch of the node (KIP-380).
         broker_epoch: i64,
         /// Partitions whose folder is lost.
@@ -37,38 +38,38 @@ pub(super) enum ControlRequest {
     /// A node refuses connections: its process has ended.
     Refuses {
         /// The node that refuses.
-        node: i32,
+        node: NodeId,
         /// The broker epoch of the node (KIP-380).
         broker_epoch: i64,
         /// The node that has noticed it.
-        noticed_by: i32,
+        noticed_by: NodeId,
     },
     /// Changes which replicas are in sync.
     ChangeIsr(Vec<(PartitionId, IsrProposal)>),
     /// Makes other replicas the leaders: each partition with its leader epoch and the new leader.
-    HandOver(Vec<(PartitionId, i32, i32)>),
+    HandOver(Vec<(PartitionId, i32, NodeId)>),
     /// Moves partitions to other brokers; `None` returns to those before.
-    Reassign(Vec<(PartitionId, Option<Vec<i32>>)>),
+    Reassign(Vec<(PartitionId, Option<Vec<NodeId>>)>),
     /// Lets other nodes lead the partitions of a node until it starts again, or lets it lead again.
     SetDrained {
         /// The node.
-        node: i32,
+        node: NodeId,
         /// Whether other nodes lead.
         drained: bool,
     },
     /// Removes a node that is stopped and has no replicas.
-    Remove(i32),
+    Remove(NodeId),
     /// The logs of these partitions cannot continue on a node, or can again.
     SetOffline {
         /// The node.
-        node: i32,
+        node: NodeId,
         /// The partitions.
         partitions: Vec<(PartitionId, bool)>,
     },
     /// Replicas of a node lack message ids, or those that they lack have expired.
     SetLackingIds {
         /// The node.
-        node: i32,
+        node: NodeId,
         /// The partitions that lack ids, each with the wall time by which their records were appended.
         lacking: Vec<(PartitionId, i64)>,
         /// The partitions whose ids have expired, each with the same time.
@@ -77,14 +78,14 @@ pub(super) enum ControlRequest {
     /// Replicas of a node have copied the message ids of their leaders.
     ReportCopiedIds {
         /// The node.
-        node: i32,
+        node: NodeId,
         /// The partitions, each with its partition epoch.
         partitions: Vec<(PartitionId, i32)>,
     },
     /// Replicas of a node are damaged, or have replaced their logs.
     ReportDamage {
         /// The node.
-        node: i32,
+        node: NodeId,
         /// The partitions.
         reports: Vec<(PartitionId, repair::Report)>,
     },
@@ -181,7 +182,7 @@ pub(super) enum ControlResponse {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Heartbeat {
     /// The node.
-    pub(super) node: i32,
+    pub(super) node: NodeId,
     /// The broker epoch of the node (KIP-380).
     pub(super) broker_epoch: i64,
     /// The time of its clock, in milliseconds.

@@ -6,6 +6,7 @@ use std::{
     time::Duration,
 };
 
+use common::units::NodeId;
 use futures::future::BoxFuture;
 use metadata::Metadata;
 use tokio::time::{Instant, timeout};
@@ -76,7 +77,7 @@ impl ClusterMember {
     }
 
     /// Asks the controller to end these leader epochs. Each has the node that should lead next.
-    async fn move_leaders(&self, metadata: &Metadata, leaving: &[(LeaderEpochOf, i32)]) {
+    async fn move_leaders(&self, metadata: &Metadata, leaving: &[(LeaderEpochOf, NodeId)]) {
         if leaving.is_empty() {
             return;
         }

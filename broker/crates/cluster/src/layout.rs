@@ -7,17 +7,17 @@ use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
 };
 
-use common::units::TopicId;
+use common::units::{NodeId, TopicId};
 pub use metadata::REPLICAS;
 use metadata::{Image, PartitionState, Topic};
 
 use crate::{controller::decisions::PartitionId, space::Space};
 
 /// Partitions, each with the nodes that will have its replicas. The first one leads.
-pub type Moves = Vec<(PartitionId, Vec<i32>)>;
+pub type Moves = Vec<(PartitionId, Vec<NodeId>)>;
 
 /// Returns the replicas that a partition has after the change under way.
-pub fn planned_replicas(partition: &PartitionState) -> &[i32] {
+pub fn planned_replicas(partition: &PartitionState) -> &[NodeId] {
     let moved = partition.reassignment.as_ref();
     moved.map_or(&partition.replicas, |moved| &moved.to)
 }
@@ -53,7 +53,7 @@ pub fn replicate<'a>(image: &Image, topics: impl Iterator<Item = &'a Topic>) -> 
 }
 
 /// Returns the partitions of a node, each with another node in its place. An error names a partition for which there is none.
-pub fn without_node(image: &Image, node: i32) -> Result<Moves, String> {
+pub fn without_node(image: &Image, node: NodeId) -> Result<Moves, String> {
     let mut layout = Layout::new(image);
     layout.nodes.remove(&node);
     let mut moves = Moves::new();
@@ -82,7 +82,7 @@ pub fn without_node(image: &Image, node: i32) -> Result<Moves, String> {
 }
 
 /// Returns how the operator gets one more node that can take replicas, other than `except`.
-pub fn advice_on_nodes(image: &Image, except: Option<i32>) -> String {
+pub fn advice_on_nodes(image: &Image, except: Option<NodeId>) -> String {
     match image.drained_nodes().find(|node| Some(*node) != except) {
         Some(node) => format!("end the drain of node {node} first"),
         None => "start another node first".to_owned(),
@@ -90,7 +90,7 @@ pub fn advice_on_nodes(image: &Image, except: Option<i32>) -> String {
 }
 
 /// Returns a partition of a node that cannot be copied, because it has no leader.
-pub fn first_without_leader(image: &Image, node: i32) -> Option<String> {
+pub fn first_without_leader(image: &Image, node: NodeId) -> Option<String> {
     image.topics.values().find_map(|topic| {
         let mut partitions = topic.partitions.iter();
         let index = partitions.position(|p| p.leader.is_none() && p.replicas.contains(&node))?;
@@ -141,14 +141,14 @@ pub fn balance(image: &Image, space: &mut Space) -> Moves {
 /// How many replicas the nodes have.
 struct Layout<'a> {
     /// The nodes that can take replicas.
-    nodes: BTreeSet<i32>,
+    nodes: BTreeSet<NodeId>,
     /// The racks of all nodes that have one.
-    racks: BTreeMap<i32, &'a str>,
-    replicas: HashMap<i32, usize>,
-    replicas_of_topic: HashMap<(TopicId, i32), usize>,
+    racks: BTreeMap<NodeId, &'a str>,
+    replicas: HashMap<NodeId, usize>,
+    replicas_of_topic: HashMap<(TopicId, NodeId), usize>,
     /// The number of partitions whose first replica is on the node.
-    leaders: HashMap<i32, usize>,
-    leaders_of_topic: HashMap<(TopicId, i32), usize>,
+    leaders: HashMap<NodeId, usize>,
+    leaders_of_topic: HashMap<(TopicId, NodeId), usize>,
 }
 
 impl<'a> Layout<'a> {
@@ -180,12 +180,12 @@ impl<'a> Layout<'a> {
         layout
     }
 
-    fn add(&mut self, topic: TopicId, node: i32) {
+    fn add(&mut self, topic: TopicId, node: NodeId) {
         *self.replicas.entry(node).or_default() += 1;
         *self.replicas_of_topic.entry((topic, node)).or_default() += 1;
     }
 
-    fn remove(&mut self, topic: TopicId, node: i32) {
+    fn remove(&mut self, topic: TopicId, node: NodeId) {
         let counts = [
             self.replicas.get_mut(&node),
             self.replicas_of_topic.get_mut(&(topic, node)),
@@ -195,7 +195,7 @@ impl<'a> Layout<'a> {
         }
     }
 
-    fn count_leader(&mut self, topic: TopicId, node: i32, change: isize) {
+    fn count_leader(&mut self, topic: TopicId, node: NodeId, change: isize) {
         let counts = [
             self.leaders.entry(node).or_default(),
             self.leaders_of_topic.entry((topic, node)).or_default(),
@@ -206,8 +206,8 @@ impl<'a> Layout<'a> {
     }
 
     /// Returns whether another replica is in the rack of `node`.
-    fn shares_rack(&self, node: i32, others: &[i32]) -> bool {
-        let rack = |node: &i32| self.racks.get(node).copied();
+    fn shares_rack(&self, node: NodeId, others: &[NodeId]) -> bool {
+        let rack = |node: &NodeId| self.racks.get(node).copied();
         let own = rack(&node);
         own.is_some()
             && others
@@ -216,9 +216,9 @@ impl<'a> Layout<'a> {
     }
 
     /// Returns the node that should get the next replica of a partition.
-    fn best_for(&self, topic: TopicId, replicas: &[i32]) -> Option<i32> {
+    fn best_for(&self, topic: TopicId, replicas: &[NodeId]) -> Option<NodeId> {
         let free = self.nodes.iter().filter(|node| !replicas.contains(node));
-        let cost = |node: &&i32| {
+        let cost = |node: &&NodeId| {
             let of_topic = self.replicas_of_topic.get(&(topic, **node));
             let all = self.replicas.get(*node);
             (
@@ -231,8 +231,8 @@ impl<'a> Layout<'a> {
     }
 
     /// Puts the node first that leads the fewest partitions of the topic.
-    fn choose_leader(&mut self, topic: TopicId, replicas: &mut [i32]) {
-        let cost = |(_, node): &(usize, &i32)| {
+    fn choose_leader(&mut self, topic: TopicId, replicas: &mut [NodeId]) {
+        let cost = |(_, node): &(usize, &NodeId)| {
             let of_topic = self.leaders_of_topic.get(&(topic, **node));
             let all = self.leaders.get(*node);
             (!self.nodes.contains(*node), of_topic.copied(), all.copied())
@@ -245,8 +245,8 @@ impl<'a> Layout<'a> {
     }
 
     /// Returns pairs of a node with more and one with fewer, whose difference is larger than 1, the largest difference first.
-    fn uneven(&self, counts: &HashMap<i32, usize>) -> Vec<(i32, i32)> {
-        let count = |node: &i32| counts.get(node).copied().unwrap_or(0);
+    fn uneven(&self, counts: &HashMap<NodeId, usize>) -> Vec<(NodeId, NodeId)> {
+        let count = |node: &NodeId| counts.get(node).copied().unwrap_or(0);
         let mut pairs = Vec::new();
         for more in &self.nodes {
             for fewer in &self.nodes {
@@ -266,8 +266,8 @@ impl<'a> Layout<'a> {
     /// Puts a node in the place of another one.
     fn replace(
         &mut self,
-        (id, replicas): &mut (PartitionId, Vec<i32>),
-        (old, new): (i32, i32),
+        (id, replicas): &mut (PartitionId, Vec<NodeId>),
+        (old, new): (NodeId, NodeId),
         space: &mut Space,
     ) {
         if replicas.len() > 1 && replicas.first() == Some(&old) {
@@ -283,18 +283,18 @@ impl<'a> Layout<'a> {
     }
 
     /// Returns the replica that should leave a rack with several, and the nodes in racks without one, those with the fewest replicas first.
-    fn to_other_racks(&self, replicas: &[i32]) -> Option<(i32, Vec<i32>)> {
-        let count = |node: &i32| self.replicas.get(node).copied().unwrap_or(0);
+    fn to_other_racks(&self, replicas: &[NodeId]) -> Option<(NodeId, Vec<NodeId>)> {
+        let count = |node: &NodeId| self.replicas.get(node).copied().unwrap_or(0);
         let sharing = replicas
             .iter()
             .filter(|node| self.shares_rack(**node, replicas));
         let old = *sharing.max_by_key(|node| count(node))?;
-        let is_elsewhere = |node: &i32| {
+        let is_elsewhere = |node: &NodeId| {
             self.racks.contains_key(node)
                 && !replicas.contains(node)
                 && !self.shares_rack(*node, replicas)
         };
-        let mut others: Vec<i32> = self.nodes.iter().copied().filter(is_elsewhere).collect();
+        let mut others: Vec<NodeId> = self.nodes.iter().copied().filter(is_elsewhere).collect();
         others.sort_by_key(count);
         (!others.is_empty()).then_some((old, others))
     }
@@ -302,7 +302,7 @@ impl<'a> Layout<'a> {
     /// Moves one replica of a partition to a rack that has none. Returns false if there is no such move.
     fn move_to_other_rack(
         &mut self,
-        partition: &mut (PartitionId, Vec<i32>),
+        partition: &mut (PartitionId, Vec<NodeId>),
         space: &mut Space,
     ) -> bool {
         let Some((old, others)) = self.to_other_racks(&partition.1) else {
@@ -320,9 +320,9 @@ impl<'a> Layout<'a> {
     fn move_one_replica(&mut self, partitions: &mut Moves, space: &mut Space) -> bool {
         let mut full_nodes = Vec::new();
         for (more, fewer) in self.uneven(&self.replicas) {
-            let can_move = |(_, replicas): &&mut (PartitionId, Vec<i32>)| {
+            let can_move = |(_, replicas): &&mut (PartitionId, Vec<NodeId>)| {
                 let keeps_racks = || {
-                    let others: Vec<i32> = replicas
+                    let others: Vec<NodeId> = replicas
                         .iter()
                         .copied()
                         .filter(|node| *node != more)
@@ -332,7 +332,7 @@ impl<'a> Layout<'a> {
                 replicas.contains(&more) && !replicas.contains(&fewer) && keeps_racks()
             };
             // Each topic keeps its partitions on many nodes. To move a leader costs clients a moment.
-            let gain = |(id, replicas): &&mut (PartitionId, Vec<i32>)| {
+            let gain = |(id, replicas): &&mut (PartitionId, Vec<NodeId>)| {
                 let of_topic = |node| self.replicas_of_topic.get(&(id.0, node)).copied();
                 let of_topic = |node| of_topic(node).unwrap_or(0);
                 let difference = of_topic(more).saturating_sub(of_topic(fewer));

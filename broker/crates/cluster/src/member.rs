@@ -9,7 +9,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use common::units::{Offset, PartitionKey};
+use common::units::{NodeId, Offset, PartitionKey};
 use futures::future::BoxFuture;
 use metadata::{Broker, Image, Metadata, NO_MAJORITY};
 use parking_lot::{Mutex, RwLock};
@@ -44,7 +44,7 @@ pub(super) const RETRY_AFTER: Duration = Duration::from_millis(100);
 
 /// This node as a member of a cluster.
 pub struct ClusterMember {
-    pub(super) node_id: i32,
+    pub(super) node_id: NodeId,
     pub(super) config: ClusterConfig,
     /// The address for other nodes.
     pub(super) address: String,
@@ -67,7 +67,7 @@ pub struct ClusterMember {
     pub(super) seen_nodes: SeenNodes,
     pub(super) awaited_nodes: AwaitedNodes,
     /// The last node that has sent a heartbeat although this one does not belong to its cluster.
-    pub(super) foreign_heartbeat: Mutex<Option<i32>>,
+    pub(super) foreign_heartbeat: Mutex<Option<NodeId>>,
     /// Whether the local metadata is loaded. Until then, other nodes must not treat this one as empty.
     pub(super) knows_data: AtomicBool,
     state: OnceLock<State>,
@@ -102,7 +102,7 @@ pub(super) struct State {
 impl ClusterMember {
     /// Creates a node that belongs to no cluster yet.
     pub(super) fn new(
-        node_id: i32,
+        node_id: NodeId,
         config: ClusterConfig,
         address: String,
         identity: Arc<Identity>,
@@ -173,12 +173,17 @@ impl ClusterMember {
     }
 
     /// Notes whether a node has closed its connection.
-    pub(super) fn suspect(&self, node: i32, is_lost: bool) {
+    pub(super) fn suspect(&self, node: NodeId, is_lost: bool) {
         self.lost_nodes.suspect(node, is_lost);
     }
 
     /// Notes the result of a heartbeat to another node.
-    pub(super) fn on_answer(&self, node: i32, answer: Option<HeartbeatAnswer>, sent_at: Instant) {
+    pub(super) fn on_answer(
+        &self,
+        node: NodeId,
+        answer: Option<HeartbeatAnswer>,
+        sent_at: Instant,
+    ) {
         if let Some(wall_ms) = answer.and_then(|answer| answer.wall_ms) {
             self.clock.measure(node, wall_ms);
         }
@@ -193,7 +198,7 @@ impl ClusterMember {
     }
 
     /// Returns the brokers that metadata responses list: those that are alive, and those that were lost a moment ago.
-    pub fn listed_brokers<'a>(&self, image: &'a Image) -> Vec<(i32, &'a Broker)> {
+    pub fn listed_brokers<'a>(&self, image: &'a Image) -> Vec<(NodeId, &'a Broker)> {
         self.lost_nodes.listed(image, self.node_id)
     }
 
@@ -271,7 +276,7 @@ impl ClusterMember {
     /// Moves partitions to other brokers; `None` returns to those before. An error says why it may not happen.
     pub async fn reassign(
         &self,
-        moves: Vec<(PartitionId, Option<Vec<i32>>)>,
+        moves: Vec<(PartitionId, Option<Vec<NodeId>>)>,
     ) -> Result<(), String> {
         self.change(ControlRequest::Reassign(moves)).await
     }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use common::units::NodeId;
 use metadata::{Image, Metadata};
 use peers::Levels;
 use settings::SettingValues;
@@ -33,7 +34,7 @@ impl ClusterMember {
     }
 
     /// Returns the nodes that should get no new replicas, because their disks are full or keep failing.
-    pub fn nodes_with_bad_disks(&self) -> BTreeSet<i32> {
+    pub fn nodes_with_bad_disks(&self) -> BTreeSet<NodeId> {
         let mut nodes = self.liveness.lock().bad_disks();
         nodes.extend(self.has_bad_disk().then_some(self.node_id));
         nodes
@@ -57,7 +58,7 @@ impl ClusterMember {
     }
 
     /// Lets other nodes lead the partitions of a node until it starts again, or lets it lead again.
-    pub async fn set_drained(&self, node: i32, drained: bool) -> Result<(), String> {
+    pub async fn set_drained(&self, node: NodeId, drained: bool) -> Result<(), String> {
         let request = ControlRequest::SetDrained { node, drained };
         self.change(request).await
     }
@@ -86,22 +87,22 @@ impl ClusterMember {
     }
 
     /// Removes a node that is stopped and has no replicas from the cluster.
-    pub async fn remove(&self, node: i32) -> Result<(), String> {
+    pub async fn remove(&self, node: NodeId) -> Result<(), String> {
         self.change(ControlRequest::Remove(node)).await
     }
 }
 
 /// Returns the partitions whose first replica is in sync, has the message ids and does not lead, each with its leader epoch and this replica.
-fn led_by_others(image: &Image) -> Vec<(PartitionId, i32, i32)> {
-    let is_open = |node: &i32| image.open_brokers().any(|(id, _)| id == *node);
+fn led_by_others(image: &Image) -> Vec<(PartitionId, i32, NodeId)> {
+    let is_open = |node: &NodeId| image.open_brokers().any(|(id, _)| id == *node);
     let mut found = Vec::new();
     for topic in image.topics.values() {
         for (index, partition) in (0i32..).zip(&topic.partitions) {
             let first = partition.replicas.first().copied();
-            let can_lead = |node: &i32| {
+            let can_lead = |node: &NodeId| {
                 *node != partition.leader_id() && image.live_isr(partition).contains(node)
             };
-            let has_ids = |node: &i32| !partition.lacks_ids_of_leader(*node);
+            let has_ids = |node: &NodeId| !partition.lacks_ids_of_leader(*node);
             if let Some(first) = first.filter(can_lead).filter(has_ids).filter(is_open) {
                 found.push(((topic.id, index), partition.leader_epoch, first));
             }

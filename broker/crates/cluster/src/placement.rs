@@ -3,7 +3,7 @@
 //! The nodes are on a ring, each at many places, and the replicas of a partition are on the nodes that follow its own place. So another node takes over
 //! only a small part. A node that has its share of a topic is passed over: even a topic with three partitions has leaders on three nodes.
 
-use common::units::TopicId;
+use common::units::{NodeId, TopicId};
 use twox_hash::XxHash3_64;
 
 /// The points of each node on the hash ring.
@@ -13,7 +13,7 @@ const VIRTUAL_NODES: u32 = 64;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Candidate {
     /// The id of the node.
-    pub id: i32,
+    pub id: NodeId,
     /// Its rack.
     pub rack: Option<String>,
 }
@@ -32,7 +32,7 @@ pub struct NewPartitions {
 }
 
 /// Returns the replicas of each new partition. The first one leads. Replicas are in different racks as long as there are enough.
-pub fn place(nodes: &[Candidate], new: NewPartitions) -> Vec<Vec<i32>> {
+pub fn place(nodes: &[Candidate], new: NewPartitions) -> Vec<Vec<NodeId>> {
     let ring = ring(nodes);
     let factor = new.replication_factor.min(nodes.len());
     let mut leaders = vec![0usize; nodes.len()];
@@ -85,7 +85,7 @@ pub fn place(nodes: &[Candidate], new: NewPartitions) -> Vec<Vec<i32>> {
 /// Returns the places of all nodes in order, each with the index of its node.
 fn ring(nodes: &[Candidate]) -> Vec<(u64, usize)> {
     let places = |(at, node): (usize, &Candidate)| {
-        let id = node.id.to_be_bytes();
+        let id = node.id.0.to_be_bytes();
         (0..VIRTUAL_NODES).map(move |place| (hash(&id, place.into()), at))
     };
     let mut ring: Vec<_> = nodes.iter().enumerate().flat_map(places).collect();
@@ -120,7 +120,7 @@ mod tests {
 
     fn nodes(racks: &[Option<&str>]) -> Vec<Candidate> {
         let node = |(id, rack): (i32, Option<&str>)| Candidate {
-            id,
+            id: NodeId(id),
             rack: rack.map(ToOwned::to_owned),
         };
         (1..).zip(racks.iter().copied()).map(node).collect()
@@ -157,7 +157,7 @@ mod tests {
         let nodes = nodes(&[Some("a"), Some("a"), Some("b"), Some("b")]);
         for topic in 0..50 {
             for replicas in place(&nodes, new(topic, 6, 2)) {
-                let racks: Vec<bool> = replicas.iter().map(|id| *id <= 2).collect();
+                let racks: Vec<bool> = replicas.iter().map(|id| *id <= NodeId(2)).collect();
                 assert_ne!(racks[0], racks[1], "{replicas:?}");
             }
             // There are only two racks.
@@ -176,7 +176,10 @@ mod tests {
 
     #[test]
     fn a_cluster_without_enough_nodes_places_what_it_can() {
-        assert_eq!(place(&nodes(&[None]), new(1, 2, 3)), [[1], [1]]);
-        assert_eq!(place(&[], new(1, 1, 3)), [Vec::<i32>::new()]);
+        assert_eq!(
+            place(&nodes(&[None]), new(1, 2, 3)),
+            [[NodeId(1)], [NodeId(1)]]
+        );
+        assert_eq!(place(&[], new(1, 1, 3)), [Vec::<NodeId>::new()]);
     }
 }

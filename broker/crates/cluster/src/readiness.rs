@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
+use common::units::NodeId;
 use metadata::{Image, Metadata};
 use partition::Registry;
 use tokio::{sync::watch, time::timeout};
@@ -31,7 +32,7 @@ pub(super) struct IncompleteLogs {
 
 impl IncompleteLogs {
     /// Returns the partitions whose folder is missing, and whose ISR has the node.
-    fn lost_in_isr(&mut self, image: &Image, node: i32) -> BTreeSet<PartitionId> {
+    fn lost_in_isr(&mut self, image: &Image, node: NodeId) -> BTreeSet<PartitionId> {
         let is_in_isr =
             |id: &PartitionId| image.partition(*id).is_some_and(|p| p.isr.contains(&node));
         let lost = self.lost.borrow_and_update();
@@ -162,7 +163,7 @@ impl ClusterMember {
     }
 }
 
-fn has_unproven(image: &Image, node: i32) -> bool {
+fn has_unproven(image: &Image, node: NodeId) -> bool {
     let mut partitions = image.topics.values().flat_map(|topic| &topic.partitions);
     partitions.any(|partition| partition.unproven.contains(&node))
 }

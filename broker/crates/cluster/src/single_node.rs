@@ -2,6 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use common::units::NodeId;
 use metadata::{Command, Metadata, MetadataError};
 use partition::Registry;
 use tokio_util::sync::CancellationToken;
@@ -42,7 +43,7 @@ pub async fn update_marks(metadata: Metadata, registry: Arc<Registry>, stopped: 
 
 async fn set_marks(
     metadata: &Metadata,
-    node: i32,
+    node: NodeId,
     lacking: &[(PartitionId, i64)],
     expired: &[(PartitionId, i64)],
 ) -> Result<(), MetadataError> {

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeSet, HashMap};
 
+use common::units::NodeId;
 use metadata::Image;
 
 use crate::controller::decisions::PartitionId;
@@ -12,9 +13,9 @@ pub struct Space {
     /// The size of each partition on its leader.
     pub sizes: HashMap<PartitionId, i64>,
     /// The bytes that each node has for further replicas.
-    pub free: HashMap<i32, i64>,
+    pub free: HashMap<NodeId, i64>,
     /// The nodes to which a plan has not moved a replica, because it does not fit.
-    pub full_nodes: BTreeSet<i32>,
+    pub full_nodes: BTreeSet<NodeId>,
 }
 
 impl Space {
@@ -24,14 +25,14 @@ impl Space {
     }
 
     /// Returns whether a node has the space for a replica.
-    pub(super) fn fits(&self, id: PartitionId, node: i32) -> bool {
+    pub(super) fn fits(&self, id: PartitionId, node: NodeId) -> bool {
         self.free
             .get(&node)
             .is_none_or(|free| self.size(id) <= *free)
     }
 
     /// Reserves the space for a replica.
-    pub(super) fn take(&mut self, id: PartitionId, node: i32) {
+    pub(super) fn take(&mut self, id: PartitionId, node: NodeId) {
         let size = self.size(id);
         self.free.entry(node).and_modify(|free| *free -= size);
     }
@@ -40,9 +41,9 @@ impl Space {
     pub fn first_lack(
         &self,
         image: &Image,
-        moves: &[(PartitionId, Vec<i32>)],
-    ) -> Option<(i32, i64, i64)> {
-        let mut needed: HashMap<i32, i64> = HashMap::new();
+        moves: &[(PartitionId, Vec<NodeId>)],
+    ) -> Option<(NodeId, i64, i64)> {
+        let mut needed: HashMap<NodeId, i64> = HashMap::new();
         for (id, to) in moves {
             for node in new_replicas(image, *id, to) {
                 *needed.entry(node).or_default() += self.size(*id);
@@ -60,8 +61,8 @@ impl Space {
 pub fn new_replicas<'a>(
     image: &'a Image,
     id: PartitionId,
-    to: &'a [i32],
-) -> impl Iterator<Item = i32> + 'a {
+    to: &'a [NodeId],
+) -> impl Iterator<Item = NodeId> + 'a {
     let before = image.partition(id).map_or(&[][..], |p| &p.replicas);
     to.iter().copied().filter(|node| !before.contains(node))
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use common::units::NodeId;
 use metadata::{Image, Members};
 
 /// A reason not to stop a node.
@@ -18,8 +19,8 @@ pub struct Obstacle {
 pub fn obstacles(
     image: &Image,
     members: &Members,
-    impaired: &BTreeSet<i32>,
-    node: i32,
+    impaired: &BTreeSet<NodeId>,
+    node: NodeId,
 ) -> Vec<Obstacle> {
     let mut found: Vec<Obstacle> = of_metadata(image, members, impaired, node)
         .into_iter()
@@ -88,7 +89,7 @@ pub fn obstacles(
 }
 
 /// Returns a reason not to stop a node if the right clocks would lose their majority. A node that started then could not tell the time.
-pub fn of_clocks(image: &Image, wrong_clocks: &BTreeSet<i32>, node: i32) -> Option<Obstacle> {
+pub fn of_clocks(image: &Image, wrong_clocks: &BTreeSet<NodeId>, node: NodeId) -> Option<Obstacle> {
     let left = image.live_brokers().filter(|(id, _)| *id != node);
     let (wrong, right): (Vec<_>, Vec<_>) = left.partition(|(id, _)| wrong_clocks.contains(id));
     let (first, _) = wrong.first()?;
@@ -103,12 +104,12 @@ pub fn of_clocks(image: &Image, wrong_clocks: &BTreeSet<i32>, node: i32) -> Opti
 fn of_metadata(
     image: &Image,
     members: &Members,
-    impaired: &BTreeSet<i32>,
-    node: i32,
+    impaired: &BTreeSet<NodeId>,
+    node: NodeId,
 ) -> Option<Obstacle> {
-    let is_live = |id: &&i32| image.is_live(**id);
+    let is_live = |id: &&NodeId| image.is_live(**id);
     let live = members.voters.values().filter(is_live);
-    let others: Vec<&i32> = live.filter(|id| **id != node).collect();
+    let others: Vec<&NodeId> = live.filter(|id| **id != node).collect();
     let left = others.iter().filter(|id| !impaired.contains(id)).count();
     let state = if left < others.len() {
         "work together; chronosctl cluster health says why"
@@ -137,7 +138,7 @@ mod tests {
     use super::*;
 
     /// Returns nodes of which the `fenced` one is lost, and a topic with these replicas.
-    fn image(fenced: i32, replicas: Vec<i32>) -> Image {
+    fn image(fenced: NodeId, replicas: Vec<NodeId>) -> Image {
         let mut image = Image::of_three_nodes(&[fenced]);
         image.apply(Command::CreateTopic {
             level: peers::level::Level::FIRST,
@@ -149,13 +150,13 @@ mod tests {
         image
     }
 
-    fn subjects(image: &Image, node: i32) -> Vec<String> {
+    fn subjects(image: &Image, node: NodeId) -> Vec<String> {
         subjects_with(image, &BTreeSet::new(), node)
     }
 
-    fn subjects_with(image: &Image, impaired: &BTreeSet<i32>, node: i32) -> Vec<String> {
+    fn subjects_with(image: &Image, impaired: &BTreeSet<NodeId>, node: NodeId) -> Vec<String> {
         let members = Members {
-            voters: BTreeMap::from([(1, 1), (2, 2), (3, 3)]),
+            voters: BTreeMap::from([(1, NodeId(1)), (2, NodeId(2)), (3, NodeId(3))]),
             ..Members::default()
         };
         let found = obstacles(image, &members, impaired, node).into_iter();
@@ -164,39 +165,74 @@ mod tests {
 
     #[test]
     fn one_of_three_nodes_can_stop() {
-        assert_eq!(subjects(&image(0, vec![1, 2, 3]), 1), [""; 0]);
-        assert_eq!(subjects(&image(0, vec![1]), 2), [""; 0]);
+        assert_eq!(
+            subjects(
+                &image(NodeId(0), vec![NodeId(1), NodeId(2), NodeId(3)]),
+                NodeId(1)
+            ),
+            [""; 0]
+        );
+        assert_eq!(
+            subjects(&image(NodeId(0), vec![NodeId(1)]), NodeId(2)),
+            [""; 0]
+        );
     }
 
     #[test]
     fn a_node_that_lags_counts_neither_for_the_majority_nor_as_in_sync() {
-        let image = image(0, vec![1, 2, 3]);
-        assert_eq!(subjects_with(&image, &[3].into(), 2), ["", "t-0"]);
-        assert_eq!(subjects_with(&image, &[3].into(), 3), [""; 0]);
+        let image = image(NodeId(0), vec![NodeId(1), NodeId(2), NodeId(3)]);
+        assert_eq!(
+            subjects_with(&image, &[NodeId(3)].into(), NodeId(2)),
+            ["", "t-0"]
+        );
+        assert_eq!(
+            subjects_with(&image, &[NodeId(3)].into(), NodeId(3)),
+            [""; 0]
+        );
     }
 
     #[test]
     fn only_the_node_with_the_wrong_clock_can_stop() {
-        let image = image(0, vec![1]);
-        let objects = [1, 2, 3].map(|node| of_clocks(&image, &[2].into(), node).is_some());
+        let image = image(NodeId(0), vec![NodeId(1)]);
+        let objects = [NodeId(1), NodeId(2), NodeId(3)]
+            .map(|node| of_clocks(&image, &[NodeId(2)].into(), node).is_some());
         assert_eq!(objects, [true, false, true]);
     }
 
     #[test]
     fn the_only_target_of_a_move_cannot_stop() {
-        let mut image = image(0, vec![1]);
+        let mut image = image(NodeId(0), vec![NodeId(1)]);
         let topic = std::sync::Arc::make_mut(image.topics.get_mut("t").unwrap());
-        topic.partitions[0].replicas = vec![1, 3];
-        topic.partitions[0].reassignment = Some([vec![1], vec![3]].into());
-        assert_eq!(subjects(&image, 3), ["t-0"]);
-        assert_eq!(subjects(&image, 2), [""; 0]);
+        topic.partitions[0].replicas = vec![NodeId(1), NodeId(3)];
+        topic.partitions[0].reassignment = Some([vec![NodeId(1)], vec![NodeId(3)]].into());
+        assert_eq!(subjects(&image, NodeId(3)), ["t-0"]);
+        assert_eq!(subjects(&image, NodeId(2)), [""; 0]);
     }
 
     #[test]
     fn a_node_that_is_needed_cannot_stop() {
-        assert_eq!(subjects(&image(0, vec![1]), 1), ["t-0"]);
-        assert_eq!(subjects(&image(0, vec![1, 2]), 1), ["t-0"]);
-        assert_eq!(subjects(&image(3, vec![1, 2, 3]), 1), ["", "t-0"]);
-        assert_eq!(subjects(&image(3, vec![1, 2, 3]), 3), [""; 0], "it is lost");
+        assert_eq!(
+            subjects(&image(NodeId(0), vec![NodeId(1)]), NodeId(1)),
+            ["t-0"]
+        );
+        assert_eq!(
+            subjects(&image(NodeId(0), vec![NodeId(1), NodeId(2)]), NodeId(1)),
+            ["t-0"]
+        );
+        assert_eq!(
+            subjects(
+                &image(NodeId(3), vec![NodeId(1), NodeId(2), NodeId(3)]),
+                NodeId(1)
+            ),
+            ["", "t-0"]
+        );
+        assert_eq!(
+            subjects(
+                &image(NodeId(3), vec![NodeId(1), NodeId(2), NodeId(3)]),
+                NodeId(3)
+            ),
+            [""; 0],
+            "it is lost"
+        );
     }
 }

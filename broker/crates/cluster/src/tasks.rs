@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use common::tasks::watched;
+use common::{tasks::watched, units::NodeId};
 use futures::future::BoxFuture;
 use metadata::Metadata;
 use partition::Registry;
@@ -30,7 +30,7 @@ const STOP_MAX: Duration = Duration::from_millis(500);
 impl ClusterMember {
     /// Begins to listen for other nodes. Waits until the name of this node resolves.
     pub async fn listen(
-        node_id: i32,
+        node_id: NodeId,
         config: ClusterConfig,
         transport: Transport,
         bind: impl FnOnce(std::net::SocketAddr) -> anyhow::Result<TcpListener>,

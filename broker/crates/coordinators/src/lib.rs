@@ -20,7 +20,7 @@ pub(crate) mod testing;
 pub mod transaction;
 
 use bytes::Bytes;
-use common::units::PartitionKey;
+use common::units::{NodeId, PartitionKey};
 pub use error::CoordinatorError;
 use metadata::Image;
 pub use runtime::{Coordinator, CoordinatorOptions};
@@ -59,7 +59,7 @@ pub fn partition_of(key: &str, partitions: i32) -> i32 {
 }
 
 /// Returns the id of the node that coordinates the group or transactional id `key`. `topic` has the state of all of them.
-pub fn node_of(image: &Image, topic: &str, key: &str) -> Option<i32> {
+pub fn node_of(image: &Image, topic: &str, key: &str) -> Option<NodeId> {
     let topic = image.topics.get(topic)?;
     let index = partition_of(key, i32::try_from(topic.partitions.len()).ok()?);
     image.leader_of(PartitionKey {

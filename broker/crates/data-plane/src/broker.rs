@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use backup::Backups;
 use cluster::ClusterMember;
-use common::units::TimestampMs;
+use common::units::{NodeId, TimestampMs};
 use coordinators::{group::Groups, transaction::Transactions};
 use delivery::{Sessions, SharePartitions, StateStore};
 use jobs::{bridge::BridgeJobs, replay::job::ReplayJobs};
@@ -29,7 +29,7 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
 #[derive(Debug)]
 pub struct Broker {
     /// The id of this node.
-    pub node_id: i32,
+    pub node_id: NodeId,
     /// The logins, ACLs and quotas of this node.
     pub auth: Arc<Auth>,
     /// The path of the data folder, as DescribeLogDirs returns it.
@@ -93,13 +93,17 @@ impl Broker {
     }
 
     /// Returns the id of the node that decides about the cluster, as clients see it.
-    pub fn controller(&self, image: &Image) -> i32 {
+    pub fn controller(&self, image: &Image) -> NodeId {
         if !image.has_members() {
             return image.controller;
         }
         // Every node takes requests for the controller, so any live one is right while there is no leader.
         let leader = self.metadata.quorum().leader;
-        if leader < 0 { self.node_id } else { leader }
+        if leader == NodeId::NONE {
+            self.node_id
+        } else {
+            leader
+        }
     }
 
     /// Returns the client of a gRPC method or an HTTP path.

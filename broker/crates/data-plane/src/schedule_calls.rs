@@ -9,7 +9,7 @@ use std::{
 use bytes::Bytes;
 use common::{
     blocking::run_in_place,
-    units::{PartitionKey, TimestampMs, TopicId},
+    units::{NodeId, PartitionKey, TimestampMs, TopicId},
 };
 use futures::future::{join_all, try_join_all};
 use metadata::{Image, Topic};
@@ -78,7 +78,7 @@ pub async fn answer(broker: &Broker, request: &[u8]) -> Result<Payload, String> 
 
 async fn ask<T: DeserializeOwned>(
     broker: &Broker,
-    node: i32,
+    node: NodeId,
     call: &Call,
     timeout: Duration,
 ) -> Result<T, String> {
@@ -174,7 +174,7 @@ pub async fn find_elsewhere(
         return (HashMap::new(), None);
     }
     let image = broker.metadata.image();
-    let mut by_leader: HashMap<i32, Vec<i32>> = HashMap::new();
+    let mut by_leader: HashMap<NodeId, Vec<i32>> = HashMap::new();
     for (other, partition) in (0..).zip(&topic.partitions) {
         if other != index {
             by_leader
@@ -187,7 +187,7 @@ pub async fn find_elsewhere(
         if node == broker.node_id || !image.has_members() {
             return find_keys(broker, topic.id, led, keys.clone()).await;
         }
-        if node < 0 || !image.has_copy_level() {
+        if node == NodeId::NONE || !image.has_copy_level() {
             return Err("a partition has no leader that can be asked".to_owned());
         }
         ask(
@@ -311,7 +311,7 @@ pub async fn share_limits(broker: Arc<Broker>, stopped: CancellationToken) {
 }
 
 /// Returns the topics with a limit of which a node leads a partition, each with the most records that count as demand.
-fn limited_topics(image: &Image, node: i32) -> Vec<(Arc<Topic>, u64)> {
+fn limited_topics(image: &Image, node: NodeId) -> Vec<(Arc<Topic>, u64)> {
     let limited = image.topics.values().filter_map(|topic| {
         let rate: u64 = topic.configs.get(MAX_DELIVERIES)?.trim().parse().ok()?;
         let leads = topic.partitions.iter().any(|p| p.leader == Some(node));
@@ -321,12 +321,12 @@ fn limited_topics(image: &Image, node: i32) -> Vec<(Arc<Topic>, u64)> {
     limited.collect()
 }
 
-fn leaders(topic: &Topic) -> BTreeSet<i32> {
+fn leaders(topic: &Topic) -> BTreeSet<NodeId> {
     let all = topic
         .partitions
         .iter()
         .map(metadata::PartitionState::leader_id);
-    all.filter(|node| *node >= 0).collect()
+    all.filter(|node| *node != NodeId::NONE).collect()
 }
 
 async fn shares(
@@ -342,7 +342,7 @@ async fn shares(
     });
     let own = own.await.unwrap_or_default();
     broker.demand.lock().clone_from(&own);
-    let nodes: BTreeSet<i32> = limited
+    let nodes: BTreeSet<NodeId> = limited
         .iter()
         .flat_map(|(topic, _)| leaders(topic))
         .collect();
@@ -360,16 +360,16 @@ async fn shares(
                 .unwrap_or_default(),
         )
     });
-    let demands: HashMap<i32, Demand> = join_all(demands).await.into_iter().collect();
+    let demands: HashMap<NodeId, Demand> = join_all(demands).await.into_iter().collect();
     let shares = limited.iter().map(|(topic, max)| {
         // A node that does not answer may deliver all it can. A node without demand keeps a share for new records.
-        let demand = |node: i32| {
+        let demand = |node: NodeId| {
             demands
                 .get(&node)
                 .and_then(|of| of.get(&topic.id))
                 .unwrap_or(max)
         };
-        let weight = |node: i32| demand(node) * WEIGHT_OF_RECORD + 1;
+        let weight = |node: NodeId| demand(node) * WEIGHT_OF_RECORD + 1;
         (
             topic.id,
             (

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use common::{
     blocking::run_in_place,
-    units::{PartitionKey, TopicId},
+    units::{NodeId, PartitionKey, TopicId},
 };
 use futures::future::join_all;
 use kafka_compat::protocol::error::ResponseError as Kafka;
@@ -118,7 +118,7 @@ impl StateStore {
     /// Returns when the first record from each position on was appended. `node` leads their partitions.
     pub(crate) async fn append_times(
         &self,
-        node: i32,
+        node: NodeId,
         positions: Vec<(PartitionKey, i64)>,
     ) -> Vec<Option<i64>> {
         if node == self.registry.node_id() {

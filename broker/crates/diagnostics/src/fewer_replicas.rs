@@ -1,6 +1,7 @@
 //! Finds the moves that would delete whole replicas of a partition, and keep one that may not be whole. A lost or damaged replica can stay in
 //! sync, so the controller would not copy it again.
 
+use common::units::NodeId;
 use metadata::{Image, Topic};
 
 use super::report::{Reports, is_damaged};
@@ -12,7 +13,7 @@ pub fn refusal(
     image: &Image,
     reports: &Reports,
     (topic, index): (&Topic, i32),
-    to: Option<&[i32]>,
+    to: Option<&[NodeId]>,
 ) -> Option<String> {
     let (name, partition) = (
         &topic.name,
@@ -26,7 +27,7 @@ pub fn refusal(
         .reassignment
         .as_ref()
         .map(|moved| moved.from.as_slice()))?;
-    let fault = |node: &i32| {
+    let fault = |node: &NodeId| {
         let fault = if !image.is_live(*node) {
             "is lost"
         } else if !reports.get(node).is_some_and(Result::is_ok) {
@@ -58,11 +59,11 @@ mod tests {
     use crate::report::NodeReport;
 
     /// Returns the refusal while a partition moves from the nodes `from` to 1, 2 and 3. Node 1 is alive, but has sent no report.
-    fn refused(from: &[i32], isr: &[i32], to: Option<&[i32]>) -> Option<String> {
+    fn refused(from: &[NodeId], isr: &[NodeId], to: Option<&[NodeId]>) -> Option<String> {
         let partition = PartitionState {
             isr: isr.to_vec(),
-            reassignment: Some([from.to_vec(), vec![1, 2, 3]].into()),
-            ..PartitionState::new(vec![1, 2, 3])
+            reassignment: Some([from.to_vec(), vec![NodeId(1), NodeId(2), NodeId(3)]].into()),
+            ..PartitionState::new(vec![NodeId(1), NodeId(2), NodeId(3)])
         };
         let topic = Topic {
             forgot_ended: None,
@@ -74,30 +75,59 @@ mod tests {
             configs: BTreeMap::new(),
             internal: false,
         };
-        let reports = [2, 3].map(|node| (node, Ok(NodeReport::default()))).into();
+        let reports = [NodeId(2), NodeId(3)]
+            .map(|node| (node, Ok(NodeReport::default())))
+            .into();
         refusal(&Image::of_three_nodes(&[]), &reports, (&topic, 0), to)
     }
 
     #[test]
     fn a_cancel_must_keep_a_whole_replica_in_sync() {
-        assert_eq!(refused(&[1, 2], &[1, 2], None), None);
-        let why = refused(&[1, 2], &[1, 3], None).unwrap();
+        assert_eq!(
+            refused(&[NodeId(1), NodeId(2)], &[NodeId(1), NodeId(2)], None),
+            None
+        );
+        let why = refused(&[NodeId(1), NodeId(2)], &[NodeId(1), NodeId(3)], None).unwrap();
         assert!(why.starts_with("node 1 does not respond"), "{why}");
         assert!(
-            refused(&[1], &[1], None).is_some(),
+            refused(&[NodeId(1)], &[NodeId(1)], None).is_some(),
             "node 2 may have been in sync"
         );
     }
 
     #[test]
     fn a_move_can_be_repeated_and_can_leave_a_faulty_node() {
-        assert_eq!(refused(&[1], &[1], Some(&[1, 2, 3])), None);
-        assert_eq!(refused(&[1], &[1], Some(&[2])), None);
+        assert_eq!(
+            refused(
+                &[NodeId(1)],
+                &[NodeId(1)],
+                Some(&[NodeId(1), NodeId(2), NodeId(3)])
+            ),
+            None
+        );
+        assert_eq!(
+            refused(&[NodeId(1)], &[NodeId(1)], Some(&[NodeId(2)])),
+            None
+        );
     }
 
     #[test]
     fn of_fewer_replicas_each_must_be_whole() {
-        assert!(refused(&[3, 2, 1], &[1, 2, 3], Some(&[2, 1])).is_some());
-        assert_eq!(refused(&[3, 2, 1], &[1, 2, 3], Some(&[2, 3])), None);
+        assert!(
+            refused(
+                &[NodeId(3), NodeId(2), NodeId(1)],
+                &[NodeId(1), NodeId(2), NodeId(3)],
+                Some(&[NodeId(2), NodeId(1)])
+            )
+            .is_some()
+        );
+        assert_eq!(
+            refused(
+                &[NodeId(3), NodeId(2), NodeId(1)],
+                &[NodeId(1), NodeId(2), NodeId(3)],
+                Some(&[NodeId(2), NodeId(3)])
+            ),
+            None
+        );
     }
 }

@@ -15,7 +15,11 @@ mod refills;
 
 use std::{collections::BTreeSet, fmt};
 
+use ::cluster::{ClusterMember, Excluded, NotServing};
+use common::units::NodeId;
 use data_plane::Broker;
+use metadata::JobState;
+use partition::{Offline, Partition};
 use peers::level::Level;
 use serde::{Deserialize, Serialize};
 
@@ -30,10 +34,6 @@ pub use self::{
     reason::{Gravity, Reason},
     refills::FirstSync,
 };
-
-use ::cluster::{ClusterMember, Excluded, NotServing};
-use metadata::JobState;
-use partition::{Offline, Partition};
 
 /// The most problems that are reported.
 const PROBLEMS_MAX: usize = 1_000;
@@ -58,7 +58,7 @@ pub struct Problem {
     pub message: String,
     /// The node that has the problem, where problems of several nodes are reported together.
     #[serde(default)]
-    pub node: Option<i32>,
+    pub node: Option<NodeId>,
 }
 
 impl fmt::Display for Problem {
@@ -98,7 +98,7 @@ fn failed_tasks() -> Vec<Problem> {
 pub fn has_metadata_leader(broker: &Broker) -> bool {
     match &broker.member {
         Some(member) => member.has_controller(),
-        None => broker.metadata.quorum().leader >= 0,
+        None => broker.metadata.quorum().leader != NodeId::NONE,
     }
 }
 

@@ -7,7 +7,7 @@ use std::{
 
 use bytes::Bytes;
 use cluster::{ClockVerdict, ComparisonNeeded, LinkReport, PartitionId, ReplicaBehind};
-use common::units::{Offset, TopicId};
+use common::units::{NodeId, Offset, TopicId};
 use data_plane::Broker;
 use futures::future::join_all;
 use metadata::{CONSUMER_OFFSETS, Image, REPORT_TIMEOUT};
@@ -99,7 +99,7 @@ pub struct NodeReport {
 }
 
 /// The reports of nodes, or why a node has sent none.
-pub type Reports = BTreeMap<i32, Result<NodeReport, NoReport>>;
+pub type Reports = BTreeMap<NodeId, Result<NodeReport, NoReport>>;
 
 /// Why a node has sent no report.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -174,7 +174,7 @@ pub fn own(broker: &Broker) -> NodeReport {
 }
 
 /// Returns the reports of all nodes of the cluster, or only of `node`.
-pub async fn of_nodes(broker: &Arc<Broker>, image: &Image, node: Option<i32>) -> Reports {
+pub async fn of_nodes(broker: &Arc<Broker>, image: &Image, node: Option<NodeId>) -> Reports {
     let ids = image.brokers.keys().copied();
     let ids = ids.filter(|id| node.is_none_or(|node| node == *id));
     let reports = ids.map(|id| async move { (id, of_node(broker, id).await) });
@@ -192,7 +192,7 @@ pub async fn of_live_nodes(broker: &Arc<Broker>, image: &Image) -> Reports {
 }
 
 /// Returns whether a node has found wrong checksums in its log of a partition.
-pub fn is_damaged(reports: &Reports, node: i32, topic: &str, index: i32) -> bool {
+pub fn is_damaged(reports: &Reports, node: NodeId, topic: &str, index: i32) -> bool {
     let report = reports.get(&node).into_iter().flatten();
     let mut problems = report.flat_map(|report| &report.problems);
     problems.any(|problem| {
@@ -200,7 +200,7 @@ pub fn is_damaged(reports: &Reports, node: i32, topic: &str, index: i32) -> bool
     })
 }
 
-async fn of_node(broker: &Arc<Broker>, id: i32) -> Result<NodeReport, NoReport> {
+async fn of_node(broker: &Arc<Broker>, id: NodeId) -> Result<NodeReport, NoReport> {
     if id == broker.node_id {
         let broker = Arc::clone(broker);
         let own = tokio::task::spawn_blocking(move || own(&broker));

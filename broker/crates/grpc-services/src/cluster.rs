@@ -9,6 +9,7 @@ mod upgrade;
 
 use std::sync::Arc;
 
+use common::units::NodeId;
 use data_plane::Broker;
 use diagnostics::{health, health_check};
 use proto::admin::v1::{self as pb, cluster_service_server::ClusterService};
@@ -20,6 +21,7 @@ use super::{
     errors::{invalid, status, topic_not_found},
     pages,
 };
+use crate::conversions::node_numbers;
 
 /// The service.
 #[derive(Clone, Debug)]
@@ -38,7 +40,7 @@ fn problem_to_proto(problem: health::Problem) -> pb::HealthProblem {
         reason: problem.reason.name().into(),
         subject: problem.subject,
         message: problem.message,
-        node_id: problem.node,
+        node_id: problem.node.map(|node| node.0),
     }
 }
 
@@ -59,7 +61,7 @@ impl ClusterService for Service {
             .map(|topic| topic.partitions.len());
         Ok(Response::new(pb::GetClusterResponse {
             cluster_id: image.cluster_id.clone(),
-            controller: nodes::controller(&self.broker, &image),
+            controller: nodes::controller(&self.broker, &image).0,
             node_count: number(image.brokers.len()),
             topic_count: number(partitions.clone().count()),
             partition_count: number(partitions.sum()),
@@ -82,7 +84,10 @@ impl ClusterService for Service {
         &self,
         request: Request<pb::GetNodeRequest>,
     ) -> Result<Response<pb::GetNodeResponse>, Status> {
-        let id = request.into_inner().node_id.unwrap_or(self.broker.node_id);
+        let id = request
+            .into_inner()
+            .node_id
+            .map_or(self.broker.node_id, NodeId);
         let node = nodes::describe(&self.broker, Some(id)).await.pop();
         if node.is_none() {
             let why = format!("there is no node {id}");
@@ -109,11 +114,11 @@ impl ClusterService for Service {
             partitions.map(|(partition, state)| pb::PartitionLeader {
                 topic: topic.name.clone(),
                 partition,
-                leader: state.leader_id(),
+                leader: state.leader_id().0,
                 leader_epoch: state.leader_epoch,
-                replicas: state.replicas.clone(),
-                in_sync_replicas: image.live_isr(state),
-                replicas_lacking_message_ids: state.replicas_lacking_ids().collect(),
+                replicas: node_numbers(&state.replicas),
+                in_sync_replicas: node_numbers(image.live_isr(state)),
+                replicas_lacking_message_ids: node_numbers(state.replicas_lacking_ids()),
             })
         });
         let (leaders, next_page_token) = pages::page(
@@ -156,14 +161,14 @@ impl ClusterService for Service {
         let quorum = self.broker.metadata.quorum();
         Ok(Response::new(pb::GetRaftStatusResponse {
             leader: if health::has_metadata_leader(&self.broker) {
-                quorum.leader
+                quorum.leader.0
             } else {
                 -1
             },
             term: quorum.term,
             log_end: quorum.log_end,
             applied: quorum.applied,
-            voters: quorum.voters,
+            voters: node_numbers(quorum.voters),
         }))
     }
 
@@ -234,7 +239,7 @@ impl ClusterService for Service {
         request: Request<pb::CheckStopRequest>,
     ) -> Result<Response<pb::CheckStopResponse>, Status> {
         let node = request.into_inner().node_id;
-        let obstacles = operations::check_stop(&self.broker, node).await?;
+        let obstacles = operations::check_stop(&self.broker, NodeId(node)).await?;
         Ok(Response::new(pb::CheckStopResponse { obstacles }))
     }
 
@@ -243,7 +248,7 @@ impl ClusterService for Service {
         request: Request<pb::DrainNodeRequest>,
     ) -> Result<Response<pb::DrainNodeResponse>, Status> {
         let pb::DrainNodeRequest { node_id, undo } = request.into_inner();
-        let still_led = operations::drain(&self.broker, node_id, undo).await?;
+        let still_led = operations::drain(&self.broker, NodeId(node_id), undo).await?;
         Ok(Response::new(pb::DrainNodeResponse { still_led }))
     }
 
@@ -252,7 +257,7 @@ impl ClusterService for Service {
         request: Request<pb::RemoveNodeRequest>,
     ) -> Result<Response<pb::RemoveNodeResponse>, Status> {
         let node = request.into_inner().node_id;
-        let response = operations::remove(&self.broker, node).await?;
+        let response = operations::remove(&self.broker, NodeId(node)).await?;
         Ok(Response::new(response))
     }
 

@@ -1,5 +1,8 @@
 //! Converts times and numbers from and to protobuf.
 
+use std::borrow::Borrow;
+
+use common::units::NodeId;
 use kafka_compat::record_headers::MILLIS_MIN;
 use prost_types::{Duration, Timestamp};
 use tonic::Status;
@@ -77,6 +80,11 @@ pub(super) fn optional_wall_ms(field: &str, at: Option<&Timestamp>) -> Result<Op
 /// Converts an optional timestamp, as [`to_ms`] does.
 pub(super) fn optional_ms(field: &str, at: Option<&Timestamp>) -> Result<Option<i64>, Status> {
     at.map(|at| to_ms(field, at)).transpose()
+}
+
+/// Returns the ids of nodes as the API has them.
+pub(super) fn node_numbers(nodes: impl IntoIterator<Item = impl Borrow<NodeId>>) -> Vec<i32> {
+    nodes.into_iter().map(|node| node.borrow().0).collect()
 }
 
 #[cfg(test)]

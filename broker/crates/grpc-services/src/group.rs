@@ -186,7 +186,7 @@ impl Service {
         }
         Ok(pb::Group {
             summary: Some(summary(group)),
-            coordinator: self.broker.node_id,
+            coordinator: self.broker.node_id.0,
             lag: offsets.iter().filter_map(|offset| offset.lag).sum(),
             offsets,
             ..described

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use common::units::PartitionKey;
+use common::units::{NodeId, PartitionKey};
 use data_plane::Broker;
 use partition::{Partition, Slot};
 use tonic::{Code, Status};
@@ -111,7 +111,7 @@ pub(super) fn partitions(
         };
         match broker.registry.get(key) {
             Some(Slot::Online(partition)) => Ok(partition),
-            _ if leader(index).is_some_and(|leader| leader < 0) => {
+            _ if leader(index).is_some_and(|leader| leader == NodeId::NONE) => {
                 let why = "has no leader: none of its in-sync replicas is alive";
                 Err(not_leader(format!("{topic}-{index} {why}")))
             }

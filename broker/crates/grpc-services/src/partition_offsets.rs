@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use common::units::NodeId;
 use data_plane::Broker;
 use futures::future::{join_all, try_join_all};
 use proto::admin::v1 as pb;
@@ -61,7 +62,7 @@ pub(super) async fn at_time_elsewhere(
     let Some(nodes) = nodes else {
         return Ok(BTreeMap::new());
     };
-    let mut by_leader: BTreeMap<(i32, String), Vec<i32>> = BTreeMap::new();
+    let mut by_leader: BTreeMap<(NodeId, String), Vec<i32>> = BTreeMap::new();
     partitions.retain(|(topic, partition)| {
         let Some(leader) = nodes.other_leader_of(topic, *partition) else {
             return true;

@@ -29,6 +29,7 @@ use super::{
     kafka::{self, only, text},
     lookup, pages, produce, settings,
 };
+use crate::conversions::node_numbers;
 
 /// The versions of the requests that are sent to the handlers.
 const CREATE_TOPICS: i16 = 7;
@@ -136,10 +137,10 @@ impl Service {
             },
             topic: topic.name.clone(),
             partition: index,
-            leader: state.leader_id(),
+            leader: state.leader_id().0,
             leader_epoch: state.leader_epoch,
-            replicas: state.replicas.clone(),
-            in_sync_replicas: image.live_isr(state),
+            replicas: node_numbers(&state.replicas),
+            in_sync_replicas: node_numbers(image.live_isr(state)),
             ..pb::Partition::default()
         };
         Some(match self.slot(topic, index) {

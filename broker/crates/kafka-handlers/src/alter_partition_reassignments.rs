@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use common::units::NodeId;
 use data_plane::{Broker, api::error_code::Kafka, auth::Caller};
 use diagnostics::{
     fewer_replicas,
@@ -120,11 +121,11 @@ fn check(
     topic: Option<&Topic>,
     asked: &ReassignablePartition,
     may_change_factor: bool,
-) -> Result<Option<Vec<i32>>, Refused> {
+) -> Result<Option<Vec<NodeId>>, Refused> {
     let index = usize::try_from(asked.partition_index).ok();
     let partition = topic.and_then(|t| t.partitions.get(index?));
     let partition = partition.ok_or_else(unknown)?;
-    let check_kept = |to: Option<&[i32]>| {
+    let check_kept = |to: Option<&[NodeId]>| {
         let refusal = topic
             .and_then(|t| fewer_replicas::refusal(image, reports, (t, asked.partition_index), to));
         refusal.map_or(Ok(()), |why| {
@@ -137,7 +138,7 @@ fn check(
         }
         return check_kept(None).map(|()| None);
     };
-    let replicas: Vec<i32> = replicas.iter().map(|id| id.0).collect();
+    let replicas: Vec<NodeId> = replicas.iter().map(|id| NodeId(id.0)).collect();
     let before = partition.reassignment.as_ref();
     let before = before.map_or(&partition.replicas, |moved| &moved.to).len();
     if let Some(why) = refuse_replicas(image, &replicas, replicas.len()) {
@@ -170,7 +171,7 @@ fn check_alone(
     if replicas.is_empty() {
         return invalid("The manual partition assignment includes an empty replica list.".into());
     }
-    let other = replicas.iter().find(|b| b.0 != broker.node_id);
+    let other = replicas.iter().find(|b| b.0 != broker.node_id.0);
     if let Some(other) = other {
         return invalid(format!(
             "The manual partition assignment includes broker {}, but no such broker is registered.",

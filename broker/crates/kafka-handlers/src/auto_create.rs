@@ -6,7 +6,7 @@ use cluster::{
     layout::REPLICAS,
     placement::{self, Candidate, NewPartitions},
 };
-use common::units::TopicId;
+use common::units::{NodeId, TopicId};
 use data_plane::{
     Broker,
     api::{
@@ -31,7 +31,7 @@ pub(super) struct Wish {
     pub(super) replication_factor: i16,
     pub(super) configs: BTreeMap<String, String>,
     /// The brokers of each partition, if the client chooses them.
-    pub(super) assignments: Option<Vec<Vec<i32>>>,
+    pub(super) assignments: Option<Vec<Vec<NodeId>>>,
 }
 
 /// Why a request is refused: Kafka's error code, and a message.
@@ -165,10 +165,10 @@ fn check(
 pub(super) fn check_assignment<'a>(
     broker: &Broker,
     partitions: impl Iterator<Item = &'a Vec<BrokerId>>,
-) -> Result<Vec<Vec<i32>>, Refused> {
+) -> Result<Vec<Vec<NodeId>>, Refused> {
     let image = broker.metadata.image();
-    let partitions = partitions.map(|replicas| replicas.iter().map(|id| id.0).collect());
-    let partitions: Vec<Vec<i32>> = partitions.collect();
+    let partitions = partitions.map(|replicas| replicas.iter().map(|id| NodeId(id.0)).collect());
+    let partitions: Vec<Vec<NodeId>> = partitions.collect();
     if !image.has_members() {
         if partitions
             .iter()
@@ -192,7 +192,7 @@ pub(super) fn check_assignment<'a>(
 }
 
 /// Returns why a partition cannot have these replicas. Source: Apache Kafka, `ReplicationControlManager.validateManualPartitionAssignment`.
-pub(super) fn refuse_replicas(image: &Image, replicas: &[i32], first: usize) -> Option<String> {
+pub(super) fn refuse_replicas(image: &Image, replicas: &[NodeId], first: usize) -> Option<String> {
     let mut sorted = replicas.to_vec();
     sorted.sort_unstable();
     let twice = sorted.windows(2).find(|pair| pair.first() == pair.last());
@@ -234,12 +234,12 @@ pub(super) fn factor_of_cluster(image: &Image) -> i16 {
 }
 
 /// Chooses the brokers of new partitions.
-pub(super) fn place(broker: &Broker, new: NewPartitions) -> Vec<Vec<i32>> {
+pub(super) fn place(broker: &Broker, new: NewPartitions) -> Vec<Vec<NodeId>> {
     let image = broker.metadata.image();
     if !image.has_members() {
         return vec![vec![broker.node_id]; new.count];
     }
-    let candidate = |(id, broker): (i32, &metadata::Broker)| Candidate {
+    let candidate = |(id, broker): (NodeId, &metadata::Broker)| Candidate {
         id,
         rack: broker.rack.clone(),
     };

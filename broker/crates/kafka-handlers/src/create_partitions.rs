@@ -1,7 +1,7 @@
 //! CreatePartitions (key 37): versions 0 to 3. Partitions are only added, and never to internal topics.
 
 use cluster::{layout::planned_replicas, placement::NewPartitions};
-use common::units::TopicId;
+use common::units::{NodeId, TopicId};
 use data_plane::{Broker, api::error_code::Kafka, auth::Caller, schedule_calls};
 use futures::{StreamExt, stream};
 use kafka_compat::protocol::{
@@ -37,7 +37,7 @@ struct Entry<'a> {
 }
 
 /// A topic's id, its number of partitions, and the brokers of those to add.
-type Growth = (TopicId, usize, Vec<Vec<i32>>);
+type Growth = (TopicId, usize, Vec<Vec<NodeId>>);
 
 /// Handles a CreatePartitions request.
 pub async fn handle(

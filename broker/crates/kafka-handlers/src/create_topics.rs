@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use common::units::TopicId;
+use common::units::{NodeId, TopicId};
 use data_plane::{Broker, api::error_code::Kafka, auth::Caller};
 use kafka_compat::protocol::{
     messages::{
@@ -135,7 +135,7 @@ fn add(
 }
 
 /// The number of partitions, their replication factor, and their brokers if the client chooses them.
-type Counts = (i32, i16, Option<Vec<Vec<i32>>>);
+type Counts = (i32, i16, Option<Vec<Vec<NodeId>>>);
 
 fn counts(broker: &Broker, asked: &CreatableTopic) -> Result<Counts, Refused> {
     if asked.assignments.is_empty() {

@@ -3,7 +3,7 @@
 use data_plane::{Broker, api::error_code::Kafka, auth::Caller};
 use kafka_compat::protocol::{
     messages::{
-        BrokerId, DescribeClusterRequest, DescribeClusterResponse,
+        DescribeClusterRequest, DescribeClusterResponse,
         describe_cluster_response::DescribeClusterBroker,
     },
     protocol::StrBytes,
@@ -11,6 +11,7 @@ use kafka_compat::protocol::{
 use security::acl::Resource;
 
 use super::authorized;
+use crate::broker_id::broker_id;
 
 const BROKERS: i8 = 1;
 const CONTROLLERS: i8 = 2;
@@ -48,7 +49,7 @@ pub(super) fn handle(
         let is_fenced = b.member.as_ref().is_some_and(|member| member.fenced);
         (with_fenced || !is_fenced).then(|| {
             DescribeClusterBroker::default()
-                .with_broker_id(BrokerId(*id))
+                .with_broker_id(broker_id(*id))
                 .with_host(StrBytes::from_string(host.into()))
                 .with_port(i32::from(port))
                 .with_rack(b.rack.clone().map(StrBytes::from_string))
@@ -57,7 +58,7 @@ pub(super) fn handle(
     });
     answer
         .with_cluster_id(StrBytes::from_string(image.cluster_id.clone()))
-        .with_controller_id(BrokerId(broker.controller(&image)))
+        .with_controller_id(broker_id(broker.controller(&image)))
         .with_brokers(brokers.collect())
 }
 

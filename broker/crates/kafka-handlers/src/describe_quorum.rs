@@ -3,7 +3,7 @@
 use data_plane::{Broker, api::error_code::Kafka, auth::Caller};
 use kafka_compat::protocol::{
     messages::{
-        BrokerId, DescribeQuorumRequest, DescribeQuorumResponse,
+        DescribeQuorumRequest, DescribeQuorumResponse,
         describe_quorum_response::{Listener, Node, PartitionData, ReplicaState, TopicData},
     },
     protocol::StrBytes,
@@ -13,6 +13,7 @@ use security::acl::{Operation, Resource};
 use uuid::Uuid;
 
 use super::{authorized, auto_create::METADATA_TOPIC};
+use crate::broker_id::broker_id;
 
 pub(super) async fn handle(
     broker: &Broker,
@@ -62,7 +63,7 @@ pub(super) async fn handle(
         let responded = replica.responded_ms_ago.filter(|_| version >= 1);
         let responded = responded.map_or(-1, |ago| now - ago);
         ReplicaState::default()
-            .with_replica_id(BrokerId(replica.node))
+            .with_replica_id(broker_id(replica.node))
             .with_log_end_offset(replica.log_end)
             .with_last_fetch_timestamp(responded)
             .with_last_caught_up_timestamp(responded)
@@ -70,7 +71,7 @@ pub(super) async fn handle(
     };
     let (voters, observers): (Vec<_>, Vec<_>) = replicas.iter().partition(|r| r.is_voter);
     let partition = PartitionData::default()
-        .with_leader_id(BrokerId(quorum.leader))
+        .with_leader_id(broker_id(quorum.leader))
         .with_leader_epoch(quorum.term)
         .with_high_watermark(quorum.applied)
         .with_current_voters(voters.into_iter().map(state).collect())
@@ -89,7 +90,7 @@ pub(super) async fn handle(
             .with_host(StrBytes::from_string(b.host.clone()))
             .with_port(b.port);
         Node::default()
-            .with_node_id(BrokerId(*id))
+            .with_node_id(broker_id(*id))
             .with_listeners(vec![listener])
     });
     response.with_nodes(nodes.collect())

@@ -3,10 +3,11 @@
 
 use std::collections::BTreeSet;
 
+use common::units::NodeId;
 use data_plane::{Broker, api::error_code::Kafka, auth::Caller};
 use kafka_compat::protocol::{
     messages::{
-        BrokerId, DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse, TopicName,
+        DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse, TopicName,
         describe_topic_partitions_response::{
             Cursor, DescribeTopicPartitionsResponsePartition, DescribeTopicPartitionsResponseTopic,
         },
@@ -17,6 +18,7 @@ use metadata::{Image, Topic};
 use security::acl::{Operation, Resource};
 
 use super::{authorized, topic_name};
+use crate::broker_id::broker_id;
 
 pub(super) fn handle(
     broker: &Broker,
@@ -141,17 +143,17 @@ fn describe(
         .skip(skip)
         .take(max)
         .map(|(index, p)| {
-            let is_available = |id: &i32| image.is_available(p, *id);
+            let is_available = |id: &NodeId| image.is_available(p, *id);
             let in_sync = p.isr.iter().copied().filter(is_available);
             let in_sync = in_sync.filter(|node| !p.is_catching_up(*node));
             let offline = p.replicas.iter().copied().filter(|id| !is_available(id));
             DescribeTopicPartitionsResponsePartition::default()
                 .with_partition_index(index)
-                .with_leader_id(BrokerId(p.leader_id()))
+                .with_leader_id(broker_id(p.leader_id()))
                 .with_leader_epoch(p.leader_epoch)
-                .with_replica_nodes(p.replicas.iter().copied().map(BrokerId).collect())
-                .with_isr_nodes(in_sync.map(BrokerId).collect())
-                .with_offline_replicas(offline.map(BrokerId).collect())
+                .with_replica_nodes(p.replicas.iter().copied().map(broker_id).collect())
+                .with_isr_nodes(in_sync.map(broker_id).collect())
+                .with_offline_replicas(offline.map(broker_id).collect())
                 .with_eligible_leader_replicas(Some(Vec::new()))
                 .with_last_known_elr(Some(Vec::new()))
         });

@@ -2,11 +2,11 @@
 //!
 //! The coordinator is the leader of the partition that has the group or transaction. Only Kafka's brokers ask for the coordinator of a share partition; that gets `COORDINATOR_NOT_AVAILABLE`.
 
+use common::units::NodeId;
 use data_plane::{Broker, api::error_code::Kafka, auth::Caller};
 use kafka_compat::protocol::{
     messages::{
-        BrokerId, FindCoordinatorRequest, FindCoordinatorResponse,
-        find_coordinator_response::Coordinator,
+        FindCoordinatorRequest, FindCoordinatorResponse, find_coordinator_response::Coordinator,
     },
     protocol::StrBytes,
 };
@@ -14,6 +14,7 @@ use metadata::{CONSUMER_OFFSETS, TRANSACTION_STATE};
 use security::acl::{Operation, Resource};
 
 use super::{authorized, internal_topics};
+use crate::broker_id::broker_id;
 
 const MESSAGE: &str = "The coordinator is not available.";
 /// The highest key type: share groups, from v6 on (KIP-932).
@@ -96,7 +97,7 @@ fn coordinator_of(broker: &Broker, caller: &Caller, topic: &str, key: &str) -> C
         return refused(Kafka::CoordinatorNotAvailable);
     };
     Coordinator::default()
-        .with_node_id(BrokerId(id))
+        .with_node_id(broker_id(id))
         .with_host(StrBytes::from_string(host.into()))
         .with_port(i32::from(port))
         .with_error_message(Some(StrBytes::from_static_str("NONE")))
@@ -104,7 +105,7 @@ fn coordinator_of(broker: &Broker, caller: &Caller, topic: &str, key: &str) -> C
 
 fn refused(code: Kafka) -> Coordinator {
     Coordinator::default()
-        .with_node_id(BrokerId(-1))
+        .with_node_id(broker_id(NodeId::NONE))
         .with_port(-1)
         .with_error_code(code.code())
         .with_error_message(Some(StrBytes::from_static_str(MESSAGE)))

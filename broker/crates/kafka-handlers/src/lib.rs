@@ -25,6 +25,7 @@ mod alter_share_group_offsets;
 mod alter_user_scram_credentials;
 mod authorized;
 mod auto_create;
+mod broker_id;
 mod broker_logger;
 pub mod change_access;
 mod client_metrics_config;

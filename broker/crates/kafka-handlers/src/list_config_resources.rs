@@ -1,5 +1,6 @@
 //! ListConfigResources (key 74): versions 0 and 1 (KIP-1142). v0 lists client metrics subscriptions only.
 
+use common::units::NodeId;
 use data_plane::{Broker, api::error_code::Kafka, auth::Caller};
 use kafka_compat::protocol::{
     messages::{
@@ -40,7 +41,7 @@ pub(super) fn handle(
         }
         let names: Vec<String> = match kind {
             TOPIC => image.topics.keys().cloned().collect(),
-            BROKER | BROKER_LOGGER => image.brokers.keys().map(i32::to_string).collect(),
+            BROKER | BROKER_LOGGER => image.brokers.keys().map(NodeId::to_string).collect(),
             CLIENT_METRICS => image.client_metrics_configs.keys().cloned().collect(),
             _ => image.group_configs.keys().cloned().collect(),
         };

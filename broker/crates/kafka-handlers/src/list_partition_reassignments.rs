@@ -1,8 +1,9 @@
 //! ListPartitionReassignments (key 46): version 0 (KIP-455). On a node that runs alone, nothing moves.
 
+use common::units::NodeId;
 use data_plane::{Broker, api::lookup, auth::Caller};
 use kafka_compat::protocol::messages::{
-    BrokerId, ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse,
+    ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse,
     list_partition_reassignments_response::{
         OngoingPartitionReassignment, OngoingTopicReassignment,
     },
@@ -11,6 +12,7 @@ use metadata::{PartitionState, Topic};
 use security::acl::{Operation, Resource};
 
 use super::authorized;
+use crate::broker_id::broker_id;
 
 pub(super) fn handle(
     broker: &Broker,
@@ -58,14 +60,14 @@ pub(super) fn handle(
 
 fn describe(index: i32, state: &PartitionState) -> Option<OngoingPartitionReassignment> {
     let metadata::Reassignment { from, to } = state.reassignment.as_ref()?;
-    let without = |all: &[i32], others: &[i32]| {
+    let without = |all: &[NodeId], others: &[NodeId]| {
         let rest = all.iter().filter(|id| !others.contains(id));
-        rest.copied().map(BrokerId).collect()
+        rest.copied().map(broker_id).collect()
     };
     Some(
         OngoingPartitionReassignment::default()
             .with_partition_index(index)
-            .with_replicas(state.replicas.iter().copied().map(BrokerId).collect())
+            .with_replicas(state.replicas.iter().copied().map(broker_id).collect())
             .with_adding_replicas(without(to, from))
             // A cancelled reassignment goes back to the replicas before, and removes those that were added.
             .with_removing_replicas(without(&state.replicas, to)),

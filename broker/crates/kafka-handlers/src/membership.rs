@@ -1,6 +1,7 @@
 //! `UnregisterBroker` (key 64), `AddRaftVoter` (key 80) and `RemoveRaftVoter` (key 81). Each request is refused: the controller chooses the voters,
 //! so they get the error of a Kafka with static voters, and `chronosctl cluster remove` removes a node.
 
+use common::units::NodeId;
 use data_plane::{Broker, api::error_code::Kafka, auth::Caller};
 use kafka_compat::protocol::{
     messages::{
@@ -18,7 +19,7 @@ pub(super) fn unregister(
     caller: &Caller,
     request: &UnregisterBrokerRequest,
 ) -> UnregisterBrokerResponse {
-    let id = request.broker_id.0;
+    let id = NodeId(request.broker_id.0);
     let (code, why) = match caller.check(Operation::Alter, Resource::CLUSTER) {
         Err(code) => authorized::refused(code),
         Ok(()) if broker.metadata.image().brokers.contains_key(&id) => (

@@ -6,7 +6,7 @@
 
 use std::collections::HashSet;
 
-use common::units::TopicId;
+use common::units::{NodeId, TopicId};
 use data_plane::{
     Broker,
     api::{error_code::Kafka, lookup},
@@ -29,6 +29,7 @@ use super::{
     authorized::{self, NOT_ASKED},
     auto_create, topic_name,
 };
+use crate::broker_id::broker_id;
 
 /// The first version in which topics can be named by id.
 const BY_ID: i16 = 12;
@@ -95,7 +96,7 @@ pub(super) async fn handle(
         let (host, port) = b.address(caller.listener())?;
         Some(
             MetadataResponseBroker::default()
-                .with_node_id(BrokerId(id))
+                .with_node_id(broker_id(id))
                 .with_host(StrBytes::from_string(host.into()))
                 .with_port(i32::from(port))
                 .with_rack(b.rack.clone().map(StrBytes::from_string)),
@@ -104,7 +105,7 @@ pub(super) async fn handle(
     MetadataResponse::default()
         .with_brokers(brokers.collect())
         .with_cluster_id(Some(StrBytes::from_string(image.cluster_id.clone())))
-        .with_controller_id(BrokerId(broker.controller(&image)))
+        .with_controller_id(broker_id(broker.controller(&image)))
         .with_topics(topics)
         .with_cluster_authorized_operations(authorized::operations(
             caller,
@@ -135,7 +136,7 @@ fn refused(version: i16, request: &MetadataRequest) -> MetadataResponse {
             .with_topic_authorized_operations(NOT_ASKED)
     });
     MetadataResponse::default()
-        .with_controller_id(BrokerId(-1))
+        .with_controller_id(broker_id(NodeId::NONE))
         .with_topics(topics.collect())
         .with_cluster_id(None)
         .with_cluster_authorized_operations(NOT_ASKED)
@@ -237,16 +238,16 @@ fn describe(image: &Image, topic: &Topic, ask: &Ask<'_>) -> MetadataResponseTopi
             .get(&p.leader_id())
             .is_some_and(|leader| leader.address(ask.caller.listener()).is_none());
         let (error, leader) = if lacks_listener && ask.version >= KNOWS_LISTENERS {
-            (Kafka::ListenerNotFound.code(), -1)
+            (Kafka::ListenerNotFound.code(), NodeId::NONE)
         } else if lacks_listener || p.leader.is_none() {
-            (Kafka::LeaderNotAvailable.code(), -1)
+            (Kafka::LeaderNotAvailable.code(), NodeId::NONE)
         } else {
             (0, p.leader_id())
         };
-        let is_available = |id: &i32| image.is_available(p, *id);
+        let is_available = |id: &NodeId| image.is_available(p, *id);
         let offline = p.replicas.iter().copied().filter(|id| !is_available(id));
         let offline: Vec<BrokerId> = if ask.version >= 5 {
-            offline.map(BrokerId).collect()
+            offline.map(broker_id).collect()
         } else {
             Vec::new()
         };
@@ -256,10 +257,10 @@ fn describe(image: &Image, topic: &Topic, ask: &Ask<'_>) -> MetadataResponseTopi
             .with_error_code(error)
             .with_offline_replicas(offline)
             .with_partition_index(index)
-            .with_leader_id(BrokerId(leader))
+            .with_leader_id(broker_id(leader))
             .with_leader_epoch(p.leader_epoch)
-            .with_replica_nodes(p.replicas.iter().copied().map(BrokerId).collect())
-            .with_isr_nodes(in_sync.map(BrokerId).collect())
+            .with_replica_nodes(p.replicas.iter().copied().map(broker_id).collect())
+            .with_isr_nodes(in_sync.map(broker_id).collect())
     });
     MetadataResponseTopic::default()
         .with_name(Some(TopicName(StrBytes::from_string(topic.name.clone()))))

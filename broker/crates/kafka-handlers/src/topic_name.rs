@@ -71,6 +71,8 @@ fn unified(name: &str) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
+    use common::units::NodeId;
+
     use common::units::TopicId;
     use metadata::Command;
 
@@ -82,7 +84,7 @@ mod tests {
         image.apply(Command::CreateTopic {
             name: "a.b_c".into(),
             topic_id: TopicId::from_u128(1),
-            assignments: vec![vec![1]],
+            assignments: vec![vec![NodeId(1)]],
             configs: [].into(),
             level: image.level_of_new_topic(),
         });

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, fmt, sync::Arc};
 
-use common::units::{Offset, PartitionKey, TopicId};
+use common::units::{NodeId, Offset, PartitionKey, TopicId};
 use serde::{Deserialize, Serialize};
 use settings::ForwardOptions;
 
@@ -18,7 +18,7 @@ pub struct BridgeJob {
     /// Whether the settings of the node define the job.
     pub in_settings: bool,
     /// The id of the node that has defined the job last.
-    pub node: i32,
+    pub node: NodeId,
     /// The time at which the job was created. It tells a job from an earlier one with the same id.
     pub created_ms: i64,
     /// Whether a client has paused the job.
@@ -259,7 +259,7 @@ mod tests {
                 ..ForwardOptions::default()
             },
             in_settings: false,
-            node: 1,
+            node: NodeId(1),
             created_ms,
             is_paused: false,
             progress: BridgeProgress::default(),

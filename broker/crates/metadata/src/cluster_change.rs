@@ -5,7 +5,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use common::units::TopicId;
+use common::units::{NodeId, TopicId};
 use peers::level::Level;
 use replication::{
     lacking_ids::free_lost_ids,
@@ -95,13 +95,13 @@ pub struct PartitionChange {
 pub struct ClusterChange {
     /// The brokers by id.
     #[serde(default)]
-    pub brokers: BTreeMap<i32, Broker>,
+    pub brokers: BTreeMap<NodeId, Broker>,
     /// The partitions.
     #[serde(default)]
     pub partitions: Vec<PartitionChange>,
     /// Brokers that do not belong to the cluster any more.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub removed: Vec<i32>,
+    pub removed: Vec<NodeId>,
 }
 
 impl ClusterChange {
@@ -157,39 +157,39 @@ impl Image {
     }
 
     /// Returns whether a broker is registered and not fenced.
-    pub fn is_live(&self, id: i32) -> bool {
+    pub fn is_live(&self, id: NodeId) -> bool {
         let broker = self.brokers.get(&id);
         broker.is_some_and(|broker| broker.member.as_ref().is_none_or(|m| !m.fenced))
     }
 
     /// Returns the brokers that are alive.
-    pub fn live_brokers(&self) -> impl Iterator<Item = (i32, &Broker)> {
+    pub fn live_brokers(&self) -> impl Iterator<Item = (NodeId, &Broker)> {
         let brokers = self.brokers.iter().map(|(id, broker)| (*id, broker));
         brokers.filter(|(id, _)| self.is_live(*id))
     }
 
     /// Returns the brokers that can get replicas: those that are alive and not drained.
-    pub fn open_brokers(&self) -> impl Iterator<Item = (i32, &Broker)> {
+    pub fn open_brokers(&self) -> impl Iterator<Item = (NodeId, &Broker)> {
         self.live_brokers()
             .filter(|(_, broker)| !is_drained(broker))
     }
 
     /// Returns the nodes that an operator has drained.
-    pub fn drained_nodes(&self) -> impl Iterator<Item = i32> {
+    pub fn drained_nodes(&self) -> impl Iterator<Item = NodeId> {
         let drained = self.brokers.iter().filter(|(_, broker)| is_drained(broker));
         drained.map(|(id, _)| *id)
     }
 
     /// Returns new partitions with these replicas. Those of fenced brokers are not in sync.
-    pub(super) fn new_partitions(&self, assignments: Vec<Vec<i32>>) -> Vec<PartitionState> {
-        let is_live = |id: &i32| {
+    pub(super) fn new_partitions(&self, assignments: Vec<Vec<NodeId>>) -> Vec<PartitionState> {
+        let is_live = |id: &NodeId| {
             let member = self
                 .brokers
                 .get(id)
                 .and_then(|broker| broker.member.as_ref());
             member.is_none_or(|member| !member.fenced)
         };
-        let new = |replicas: Vec<i32>| {
+        let new = |replicas: Vec<NodeId>| {
             let mut state = PartitionState::new(replicas);
             if state.replicas.iter().any(is_live) {
                 state.isr.retain(is_live);
@@ -201,18 +201,18 @@ impl Image {
     }
 
     /// Returns whether another replica would take over if that of `node` turned out to be damaged.
-    pub fn has_other_copy(&self, partition: &PartitionState, node: i32) -> bool {
-        let is_undamaged = |other: &i32| *other != node && !partition.damaged.contains(other);
+    pub fn has_other_copy(&self, partition: &PartitionState, node: NodeId) -> bool {
+        let is_undamaged = |other: &NodeId| *other != node && !partition.damaged.contains(other);
         self.level >= Level::REPAIRS && partition.isr.iter().any(is_undamaged)
     }
 
     /// Returns the replicas that clients see as in sync.
-    pub fn live_isr(&self, partition: &PartitionState) -> Vec<i32> {
+    pub fn live_isr(&self, partition: &PartitionState) -> Vec<NodeId> {
         partition.in_sync(&self.nodes())
     }
 
     /// Returns whether a broker can take records of a partition of which it has a replica.
-    pub fn is_available(&self, partition: &PartitionState, broker: i32) -> bool {
+    pub fn is_available(&self, partition: &PartitionState, broker: NodeId) -> bool {
         let member = self.brokers.get(&broker).and_then(|b| b.member.as_ref());
         !member.is_some_and(|member| member.fenced) && !partition.offline.contains(&broker)
     }
@@ -250,8 +250,8 @@ fn is_drained(broker: &Broker) -> bool {
 #[cfg(any(test, feature = "testing"))]
 impl Image {
     /// Returns the metadata of three nodes, of which some are lost. The broker epoch of each is its id.
-    pub fn of_three_nodes(lost: &[i32]) -> Self {
-        let broker = |id: i32| Broker {
+    pub fn of_three_nodes(lost: &[NodeId]) -> Self {
+        let broker = |id: NodeId| Broker {
             host: format!("h{id}"),
             port: 9092,
             rack: None,
@@ -260,14 +260,14 @@ impl Image {
                 address: format!("h{id}:9093"),
                 raft_id: 1,
                 start: 1,
-                broker_epoch: id.into(),
+                broker_epoch: id.0.into(),
                 fenced: lost.contains(&id),
                 drained: false,
             }),
         };
         let mut image = Self::default();
         image.apply(crate::Command::ChangeCluster(ClusterChange {
-            brokers: (1..=3).map(|id| (id, broker(id))).collect(),
+            brokers: (1..=3).map(NodeId).map(|id| (id, broker(id))).collect(),
             ..ClusterChange::default()
         }));
         image
@@ -285,11 +285,11 @@ mod tests {
         let moving = r#"{"leader":-1,"leader_epoch":0,"replicas":[1,2],"isr":[1,2],"reassignment":[[1],[2]]}"#;
         let without_leader = PartitionState {
             leader: None,
-            reassignment: Some([vec![1], vec![2]].into()),
-            ..PartitionState::new(vec![1, 2])
+            reassignment: Some([vec![NodeId(1)], vec![NodeId(2)]].into()),
+            ..PartitionState::new(vec![NodeId(1), NodeId(2)])
         };
         for (json, state) in [
-            (alone, PartitionState::new(vec![1])),
+            (alone, PartitionState::new(vec![NodeId(1)])),
             (moving, without_leader),
         ] {
             assert_eq!(serde_json::to_string(&state).unwrap(), json);
@@ -305,11 +305,11 @@ mod tests {
             level: Level::FIRST,
             name: "t".into(),
             topic_id,
-            assignments: vec![vec![1, 2]],
+            assignments: vec![vec![NodeId(1), NodeId(2)]],
             configs: BTreeMap::new(),
         });
         let change = |from_epoch, leader| {
-            let mut state = PartitionState::new(vec![1, 2]);
+            let mut state = PartitionState::new(vec![NodeId(1), NodeId(2)]);
             state.leader = Some(leader);
             state.partition_epoch = from_epoch + 1;
             let change = PartitionChange {
@@ -323,10 +323,10 @@ mod tests {
                 ..ClusterChange::default()
             })
         };
-        image.apply(change(0, 2));
-        image.apply(change(0, 1));
-        assert_eq!(image.topics["t"].partitions[0].leader, Some(2));
-        image.apply(change(1, 1));
-        assert_eq!(image.topics["t"].partitions[0].leader, Some(1));
+        image.apply(change(0, NodeId(2)));
+        image.apply(change(0, NodeId(1)));
+        assert_eq!(image.topics["t"].partitions[0].leader, Some(NodeId(2)));
+        image.apply(change(1, NodeId(1)));
+        assert_eq!(image.topics["t"].partitions[0].leader, Some(NodeId(1)));
     }
 }

@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeMap, fmt};
 
-use common::units::TopicId;
+use common::units::{NodeId, TopicId};
 use peers::level::Level;
 use serde::{Deserialize, Serialize};
 use settings::SettingValues;
@@ -27,7 +27,7 @@ pub enum Command {
     /// Registers a broker that has started.
     RegisterBroker {
         /// The id of the broker.
-        id: i32,
+        id: NodeId,
         /// The host that clients connect to.
         host: String,
         /// The port that clients connect to.
@@ -45,7 +45,7 @@ pub enum Command {
         /// The id of the topic, which the proposing broker has generated.
         topic_id: TopicId,
         /// The replicas of each partition. The first one is the leader.
-        assignments: Vec<Vec<i32>>,
+        assignments: Vec<Vec<NodeId>>,
         /// The settings that differ from the defaults.
         configs: BTreeMap<String, String>,
         /// See [`Topic::level`](crate::Topic::level).
@@ -57,7 +57,7 @@ pub enum Command {
         /// The id of the topic.
         topic_id: TopicId,
         /// The replicas of each partition.
-        assignments: Vec<Vec<i32>>,
+        assignments: Vec<Vec<NodeId>>,
         /// The settings that differ from the defaults.
         configs: BTreeMap<String, String>,
     },
@@ -72,14 +72,14 @@ pub enum Command {
         topic_id: TopicId,
         /// The broker that has removed its folders. Logs of single nodes lack this field.
         #[serde(default, skip_serializing_if = "Option::is_none")]
-        broker: Option<i32>,
+        broker: Option<NodeId>,
     },
     /// Adds partitions to a topic.
     CreatePartitions {
         /// The id of the topic.
         topic_id: TopicId,
         /// The replicas of each new partition.
-        added: Vec<Vec<i32>>,
+        added: Vec<Vec<NodeId>>,
         /// The number of partitions that the topic must have, otherwise nothing changes. Logs of release 0.1 lack this
         /// field.
         #[serde(default)]
@@ -158,7 +158,7 @@ pub enum Command {
     /// Notes the shared settings that the settings file of a node has.
     DeclareSettings {
         /// The id of the node.
-        node: i32,
+        node: NodeId,
         /// The values of its file.
         settings: SettingValues,
     },

@@ -2,6 +2,7 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
+use common::units::NodeId;
 use openraft::async_runtime::watch::WatchReceiver;
 use tracing::info;
 
@@ -17,7 +18,7 @@ impl Metadata {
     /// Logs each controller that this node learns of. Never returns.
     pub async fn log_elections(&self) {
         let mut states = self.raft.server_metrics();
-        let mut last: Option<(i32, u64)> = None;
+        let mut last: Option<(NodeId, u64)> = None;
         loop {
             let state = states.borrow_and_update().clone();
             let mut nodes = state.membership_config.nodes();
@@ -34,7 +35,13 @@ impl Metadata {
                     Some(_) => "the voters have lost contact with the last one",
                 };
                 let from = last.map(|(node, _)| node);
-                info!(from, to, term, why, "controller changed");
+                info!(
+                    from = from.map(|node| node.0),
+                    to = to.0,
+                    term,
+                    why,
+                    "controller changed"
+                );
                 last = Some((to, term));
             }
             if states.changed().await.is_err() {

@@ -7,6 +7,7 @@ use std::{
     time::Duration,
 };
 
+use common::units::NodeId;
 use futures::future::BoxFuture;
 use openraft::{Config, Raft, SnapshotPolicy, async_runtime::watch::WatchReceiver};
 use peers::Peers;
@@ -27,7 +28,7 @@ use crate::{
         log_writer::SaveTimes,
         network::Network,
         state_machine::StateMachine,
-        types::{NodeId, RaftNode, Types},
+        types::{RaftId, RaftNode, Types},
     },
 };
 
@@ -46,7 +47,7 @@ const START_TIMEOUT: Duration = Duration::from_secs(30);
 #[derive(Clone, Debug)]
 pub struct MetadataOptions {
     /// The id of the node.
-    pub node_id: i32,
+    pub node_id: NodeId,
     /// The host that clients connect to.
     pub host: String,
     /// The port that clients connect to.
@@ -94,7 +95,7 @@ impl Metadata {
         options: MetadataOptions,
     ) -> BoxFuture<'_, Result<Self, MetadataError>> {
         Box::pin(async move {
-            let id = NodeId::from(options.node_id.unsigned_abs());
+            let id = RaftId::from(options.node_id.0.unsigned_abs());
             let (metadata, store) = Self::start(dir, id, None).await?;
             metadata.lead(id, RaftNode::default()).await?;
             let MetadataOptions {
@@ -157,10 +158,10 @@ impl Metadata {
     /// Returns the metadata of a node that has run alone, and closes it again.
     pub fn read_alone(
         dir: &Path,
-        node_id: i32,
+        node_id: NodeId,
     ) -> BoxFuture<'_, Result<Arc<Image>, MetadataError>> {
         Box::pin(async move {
-            let id = NodeId::from(node_id.unsigned_abs());
+            let id = RaftId::from(node_id.0.unsigned_abs());
             let (metadata, store) = Self::start(dir, id, None).await?;
             metadata.lead(id, RaftNode::default()).await?;
             let image = metadata.image();
@@ -177,7 +178,7 @@ impl Metadata {
 
     async fn start(
         dir: &Path,
-        id: NodeId,
+        id: RaftId,
         peers: Option<Arc<Peers>>,
     ) -> Result<(Self, Arc<Kv>), MetadataError> {
         let kv = Arc::new(Kv::open(&dir.join("kv"))?);
@@ -256,16 +257,16 @@ impl Metadata {
     pub fn quorum(&self) -> Quorum {
         let metrics = self.raft.metrics().borrow_watched().clone();
         let members = &metrics.membership_config;
-        let id = |id: NodeId| {
+        let id = |id: RaftId| {
             let node = members.nodes().find(|(raft_id, _)| **raft_id == id);
-            node.map_or(-1, |(_, node)| node.broker_id(id))
+            node.map_or(NodeId::NONE, |(_, node)| node.broker_id(id))
         };
         // A stopped Raft node still reports the last leader that it knew.
         let leader = metrics
             .current_leader
             .filter(|_| metrics.running_state.is_ok());
         Quorum {
-            leader: leader.map_or(-1, id),
+            leader: leader.map_or(NodeId::NONE, id),
             term: i32::try_from(metrics.current_term).unwrap_or(i32::MAX),
             log_end: metrics
                 .last_log_index
@@ -285,7 +286,7 @@ impl Metadata {
     }
 
     /// Makes this node the leader of its one-voter cluster, and applies all entries of the log. Creates the cluster if there is none.
-    async fn lead(&self, id: NodeId, node: RaftNode) -> Result<(), MetadataError> {
+    async fn lead(&self, id: RaftId, node: RaftNode) -> Result<(), MetadataError> {
         if !self.raft.is_initialized().await.map_err(not_agreed)? {
             let voters = BTreeMap::from([(id, node)]);
             self.raft.initialize(voters).await.map_err(not_agreed)?;

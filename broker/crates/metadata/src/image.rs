@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use common::units::{PartitionKey, TopicId};
+use common::units::{NodeId, PartitionKey, TopicId};
 use kafka_compat::record_headers::HeaderRules;
 use peers::{
     ClusterName, Restore,
@@ -33,9 +33,9 @@ pub struct Image {
     /// The id of the cluster: 22 characters, as in Kafka.
     pub cluster_id: String,
     /// The id of the broker that is the controller.
-    pub controller: i32,
+    pub controller: NodeId,
     /// The brokers by id.
-    pub brokers: BTreeMap<i32, Broker>,
+    pub brokers: BTreeMap<NodeId, Broker>,
     /// The topics by name.
     pub topics: BTreeMap<String, Arc<Topic>>,
     /// Deleted topics whose folders may still exist.
@@ -148,7 +148,7 @@ impl Image {
     }
 
     /// Returns the id of the node that leads a partition.
-    pub fn leader_of(&self, key: PartitionKey) -> Option<i32> {
+    pub fn leader_of(&self, key: PartitionKey) -> Option<NodeId> {
         self.partition((key.topic, key.index))?.leader
     }
 
@@ -373,7 +373,7 @@ impl Image {
     fn add_partitions(
         &mut self,
         topic_id: TopicId,
-        added: Vec<Vec<i32>>,
+        added: Vec<Vec<NodeId>>,
         existing: Option<usize>,
         time_ms: Option<i64>,
     ) -> Outcome {
@@ -399,13 +399,13 @@ impl Image {
     }
 
     /// Notes that a broker has removed its folders of a deleted topic. The topic is forgotten when no broker has any.
-    fn remove_files(&mut self, id: TopicId, broker: Option<i32>) -> Outcome {
+    fn remove_files(&mut self, id: TopicId, broker: Option<NodeId>) -> Outcome {
         let Some(topic) = self.deleting.get_mut(&id) else {
             return Outcome::NoSuchTopic;
         };
         let partitions = &mut Arc::make_mut(topic).partitions;
         for partition in &mut *partitions {
-            let is_other = |replica: &i32| broker.is_some_and(|broker| *replica != broker);
+            let is_other = |replica: &NodeId| broker.is_some_and(|broker| *replica != broker);
             partition.replicas.retain(is_other);
         }
         if partitions
@@ -458,7 +458,7 @@ mod tests {
         Command::CreateTopic {
             name: name.into(),
             topic_id: TopicId::from_u128(id),
-            assignments: vec![vec![1], vec![1]],
+            assignments: vec![vec![NodeId(1)], vec![NodeId(1)]],
             configs: BTreeMap::from([("retention.ms".into(), "5".into())]),
             level: Level::FIRST,
         }
@@ -522,7 +522,7 @@ mod tests {
         image.apply(create("t", 1));
         let grow = Command::CreatePartitions {
             topic_id: TopicId::from_u128(1),
-            added: vec![vec![1]; 10],
+            added: vec![vec![NodeId(1)]; 10],
             existing: Some(2),
             time_ms: None,
         };

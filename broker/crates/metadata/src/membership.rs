@@ -5,12 +5,13 @@ use std::{
     time::Duration,
 };
 
+use common::units::NodeId;
 use openraft::{ChangeMembers, Instant, async_runtime::watch::WatchReceiver};
 
 use crate::{
     error::MetadataError,
     handle::{Metadata, not_agreed},
-    raft::types::{NodeId, RaftNode},
+    raft::types::{RaftId, RaftNode},
 };
 
 /// Ids of logs that join a cluster begin here. Those of single nodes are their broker ids, which are smaller.
@@ -20,9 +21,9 @@ const FIRST_JOINED: u64 = 1 << 32;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Members {
     /// The nodes that vote, with their broker ids.
-    pub voters: BTreeMap<u64, i32>,
+    pub voters: BTreeMap<u64, NodeId>,
     /// The other nodes, with their broker ids.
-    pub learners: BTreeMap<u64, i32>,
+    pub learners: BTreeMap<u64, NodeId>,
     /// Whether a change of the voters was begun and not ended. Until it is, majorities of both the old and the new voters are needed.
     pub is_changing: bool,
 }
@@ -39,7 +40,7 @@ impl Metadata {
     pub fn members(&self) -> Members {
         let metrics = self.raft.metrics().borrow_watched().clone();
         let config = &metrics.membership_config;
-        let voters: BTreeSet<NodeId> = config.voter_ids().collect();
+        let voters: BTreeSet<RaftId> = config.voter_ids().collect();
         let all = config.nodes().map(|(id, node)| (*id, node.broker_id(*id)));
         let (voters, learners) = all.partition(|(id, _)| voters.contains(id));
         Members {
@@ -50,7 +51,7 @@ impl Metadata {
     }
 
     /// Returns the `node.id` of each node that votes.
-    pub fn voting_nodes(&self) -> BTreeSet<i32> {
+    pub fn voting_nodes(&self) -> BTreeSet<NodeId> {
         self.members().voters.into_values().collect()
     }
 
@@ -99,7 +100,7 @@ impl Metadata {
     }
 
     /// Returns the id of the log, the `node.id` and the stored address of each other node that has a copy of the metadata log.
-    pub fn stored_addresses(&self) -> Vec<(u64, i32, String)> {
+    pub fn stored_addresses(&self) -> Vec<(u64, NodeId, String)> {
         let metrics = self.raft.metrics().borrow_watched().clone();
         let nodes = metrics.membership_config.nodes();
         nodes
@@ -147,13 +148,13 @@ impl Metadata {
     pub async fn transfer_leadership(
         &self,
         timeout: Duration,
-        last_choice: &BTreeSet<i32>,
+        last_choice: &BTreeSet<NodeId>,
     ) -> bool {
         let metrics = self.raft.metrics().borrow_watched().clone();
         let voters = self.members().voters;
         let responded = metrics.heartbeat.unwrap_or_default();
         // A transfer cannot be taken back, so that one to a lost node would end in an election.
-        let responds = |id: &NodeId| {
+        let responds = |id: &RaftId| {
             let at = responded.get(id).and_then(Option::as_ref);
             at.is_some_and(|at| at.elapsed() < timeout / 2)
         };
@@ -161,7 +162,7 @@ impl Metadata {
         let others =
             others.filter(|(id, _)| *id != metrics.id && voters.contains_key(id) && responds(id));
         // The one with the longest log is elected at once.
-        let is_preferred = |id: &NodeId| {
+        let is_preferred = |id: &RaftId| {
             voters
                 .get(id)
                 .is_some_and(|node| !last_choice.contains(node))

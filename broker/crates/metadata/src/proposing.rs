@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use common::Retry;
+use common::{Retry, units::NodeId};
 use futures::future::BoxFuture;
 use openraft::{
     async_runtime::watch::WatchReceiver,
@@ -19,7 +19,7 @@ use crate::{
     error::{MetadataError, NO_MAJORITY},
     handle::{Metadata, not_agreed},
     outcome::Outcome,
-    raft::types::{NodeId, Types},
+    raft::types::{RaftId, Types},
 };
 
 /// A command may take this many times the timeout of a request: it can wait for an election, and for earlier commands.
@@ -153,7 +153,7 @@ impl Metadata {
     /// Calls another broker of the cluster.
     pub fn call_broker(
         &self,
-        id: i32,
+        id: NodeId,
         kind: Kind,
         payload: Payload,
         patience: Duration,
@@ -182,7 +182,7 @@ impl Metadata {
     /// work then. An error is a message for the log.
     pub async fn call_unless_fenced(
         &self,
-        id: i32,
+        id: NodeId,
         kind: Kind,
         payload: Payload,
         timeout: Duration,
@@ -234,7 +234,7 @@ impl Metadata {
     }
 
     /// Waits until another node than `leader` leads, or this node stops.
-    pub(super) async fn leader_is_replaced(&self, leader: NodeId) {
+    pub(super) async fn leader_is_replaced(&self, leader: RaftId) {
         let mut metrics = self.raft.server_metrics();
         loop {
             let current = metrics.borrow_watched().current_leader;

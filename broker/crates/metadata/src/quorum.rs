@@ -2,16 +2,17 @@
 
 use std::time::Duration;
 
+use common::units::NodeId;
 use openraft::{Instant, async_runtime::watch::WatchReceiver};
 use serde::{Deserialize, Serialize};
 
-use crate::{handle::Metadata, raft::types::NodeId};
+use crate::{handle::Metadata, raft::types::RaftId};
 
 /// The state of the Raft quorum, as this node sees it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Quorum {
     /// The id of the leader; -1 if there is none.
-    pub leader: i32,
+    pub leader: NodeId,
     /// Raft's term: each new leader raises it.
     pub term: i32,
     /// One past the last entry of the metadata log.
@@ -19,14 +20,14 @@ pub struct Quorum {
     /// How many entries of the metadata log this node has applied.
     pub applied: i64,
     /// The ids of the nodes that vote.
-    pub voters: Vec<i32>,
+    pub voters: Vec<NodeId>,
 }
 
 /// A node that has a copy of the metadata log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct QuorumReplica {
     /// The id of the node.
-    pub node: i32,
+    pub node: NodeId,
     /// Whether the node votes.
     pub is_voter: bool,
     /// One past the last entry that the node is known to have; -1 if this is not known.
@@ -59,14 +60,14 @@ impl Metadata {
     pub fn quorum_replicas(&self) -> Vec<QuorumReplica> {
         let metrics = self.raft.metrics().borrow_watched().clone();
         let end = |index: u64| i64::try_from(index + 1).unwrap_or(i64::MAX);
-        let log_end = |id: NodeId| {
+        let log_end = |id: RaftId| {
             if id == metrics.id {
                 return metrics.last_log_index.map_or(0, end);
             }
             let matched = metrics.replication.as_ref().and_then(|r| r.get(&id));
             matched.map_or(-1, |log_id| log_id.map_or(0, |log_id| end(log_id.index)))
         };
-        let responded_ms_ago = |id: NodeId| {
+        let responded_ms_ago = |id: RaftId| {
             if id == metrics.id {
                 return Some(0);
             }

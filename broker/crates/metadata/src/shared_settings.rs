@@ -5,6 +5,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use common::units::NodeId;
 use peers::level::Level;
 use serde::{Deserialize, Serialize};
 use settings::{MIN_INSYNC, SettingValues, UNCLEAN_ELECTIONS};
@@ -17,7 +18,7 @@ pub struct SharedSettings {
     /// The values that apply on all nodes, unless a client has set others.
     pub agreed: SettingValues,
     /// The values that each node has declared last, by its id.
-    pub files: BTreeMap<i32, SettingValues>,
+    pub files: BTreeMap<NodeId, SettingValues>,
 }
 
 impl SharedSettings {
@@ -96,7 +97,7 @@ impl Image {
 
     /// Raises the level in a recovery. If the cluster had no shared settings, the values that the survivor declares at its next start become the agreed
     /// ones: the command may lack some of them, and so may the new nodes.
-    pub fn raise_level_for_survivor(&mut self, node: i32) {
+    pub fn raise_level_for_survivor(&mut self, node: NodeId) {
         self.raise_level(Level::LATEST, SettingValues::new());
         let files = &mut Arc::make_mut(&mut self.shared_settings).files;
         files.retain(|id, file| *id == node || !file.is_empty());
@@ -118,7 +119,7 @@ impl Image {
         self.broker_configs.retain(|_, set| !set.is_empty());
     }
 
-    pub(super) fn declare_settings(&mut self, node: i32, settings: SettingValues) -> Outcome {
+    pub(super) fn declare_settings(&mut self, node: NodeId, settings: SettingValues) -> Outcome {
         let shared = Arc::make_mut(&mut self.shared_settings);
         if shared.files.get(&node).is_some_and(SettingValues::is_empty) {
             shared.agreed.clone_from(&settings);
@@ -129,7 +130,7 @@ impl Image {
     }
 
     /// Returns a setting that gets another value when a node is removed, and that value.
-    pub fn setting_changed_without(&self, node: i32) -> Option<(String, String)> {
+    pub fn setting_changed_without(&self, node: NodeId) -> Option<(String, String)> {
         let mut after = self.clone();
         after.brokers.remove(&node);
         after.agree_on_settings();
@@ -165,7 +166,7 @@ mod tests {
     }
 
     fn cluster(settings: &[(&str, &str)]) -> Image {
-        let mut image = Image::of_three_nodes(&[3]);
+        let mut image = Image::of_three_nodes(&[NodeId(3)]);
         image.apply(Command::RaiseLevel {
             level: Level::SHARED_SETTINGS,
             settings: values(settings),
@@ -174,7 +175,7 @@ mod tests {
     }
 
     /// Returns the agreed retention after a node has declared its own.
-    fn declare(image: &mut Image, node: i32, retention: &str) -> String {
+    fn declare(image: &mut Image, node: NodeId, retention: &str) -> String {
         let settings = values(&[(RETENTION, retention)]);
         image.apply(Command::DeclareSettings { node, settings });
         image.shared_settings.agreed[RETENTION].clone()
@@ -183,29 +184,29 @@ mod tests {
     #[test]
     fn a_value_applies_when_all_nodes_have_it_lost_ones_too() {
         let mut image = cluster(&[(RETENTION, "-1")]);
-        assert_eq!(declare(&mut image, 1, "5"), "-1");
-        assert_eq!(declare(&mut image, 2, "5"), "-1");
-        assert_eq!(declare(&mut image, 7, "5"), "-1", "no such node");
-        assert_eq!(declare(&mut image, 3, "5"), "5");
-        assert_eq!(declare(&mut image, 3, "-1"), "5");
+        assert_eq!(declare(&mut image, NodeId(1), "5"), "-1");
+        assert_eq!(declare(&mut image, NodeId(2), "5"), "-1");
+        assert_eq!(declare(&mut image, NodeId(7), "5"), "-1", "no such node");
+        assert_eq!(declare(&mut image, NodeId(3), "5"), "5");
+        assert_eq!(declare(&mut image, NodeId(3), "-1"), "5");
     }
 
     #[test]
     fn a_node_counts_from_its_registration_until_its_removal() {
         let mut image = cluster(&[(RETENTION, "-1")]);
-        let brokers = BTreeMap::from([(4, image.brokers[&1].clone())]);
+        let brokers = BTreeMap::from([(NodeId(4), image.brokers[&NodeId(1)].clone())]);
         image.apply(Command::ChangeCluster(ClusterChange {
             brokers,
             ..ClusterChange::default()
         }));
         for node in 1..=3 {
-            assert_eq!(declare(&mut image, node, "5"), "-1");
+            assert_eq!(declare(&mut image, NodeId(node), "5"), "-1");
         }
         let changed = Some((RETENTION.to_owned(), "5".to_owned()));
-        assert_eq!(image.setting_changed_without(4), changed);
-        assert_eq!(image.setting_changed_without(1), None);
+        assert_eq!(image.setting_changed_without(NodeId(4)), changed);
+        assert_eq!(image.setting_changed_without(NodeId(1)), None);
         image.apply(Command::ChangeCluster(ClusterChange {
-            removed: vec![4],
+            removed: vec![NodeId(4)],
             ..ClusterChange::default()
         }));
         assert_eq!(image.shared_settings.agreed[RETENTION], "5");
@@ -218,7 +219,7 @@ mod tests {
             values(&[("max.connections", "5")]),
         );
         let mut image = Image::default();
-        image.controller = 1;
+        image.controller = NodeId(1);
         let both = retention.clone().into_iter().chain(own.clone());
         image.broker_configs.insert("1".into(), both.collect());
         image.apply(Command::RaiseLevel {
@@ -242,7 +243,7 @@ mod tests {
     #[test]
     fn a_further_level_keeps_the_agreed_and_the_declared_values() {
         let mut image = cluster(&[(RETENTION, "-1")]);
-        declare(&mut image, 3, "5");
+        declare(&mut image, NodeId(3), "5");
         let before = Arc::clone(&image.shared_settings);
         image.apply(Command::RaiseLevel {
             level: Level::LATEST,
@@ -257,10 +258,10 @@ mod tests {
     #[test]
     fn a_recovery_that_raises_the_level_keeps_the_agreed_values() {
         let mut image = cluster(&[(RETENTION, "-1")]);
-        declare(&mut image, 3, "5");
-        image.raise_level_for_survivor(3);
+        declare(&mut image, NodeId(3), "5");
+        image.raise_level_for_survivor(NodeId(3));
         assert_eq!(image.level, Level::LATEST);
-        assert_eq!(declare(&mut image, 3, "5"), "-1");
+        assert_eq!(declare(&mut image, NodeId(3), "5"), "-1");
     }
 
     #[test]
@@ -293,12 +294,12 @@ mod tests {
     fn the_values_of_a_survivor_become_the_agreed_ones() {
         let mut image = Image::of_three_nodes(&[]);
         (image.level, image.shared_settings) = (Level::FIRST, Arc::default());
-        image.raise_level_for_survivor(3);
+        image.raise_level_for_survivor(NodeId(3));
         let retention = |ms: &str| SettingValues::from([("log.retention.ms".into(), ms.into())]);
         for (node, ms) in [(1, "5"), (3, "-1"), (1, "6")] {
-            image.declare_settings(node, retention(ms));
+            image.declare_settings(NodeId(node), retention(ms));
         }
         assert_eq!(image.shared_settings.agreed, retention("-1"));
-        assert_eq!(image.setting_changed_without(2), None);
+        assert_eq!(image.setting_changed_without(NodeId(2)), None);
     }
 }

@@ -11,7 +11,7 @@ use std::{
     sync::Arc,
 };
 
-use common::units::TopicId;
+use common::units::{NodeId, TopicId};
 use openraft::{
     RaftLogReader, StorageError,
     storage::{RaftLogStorage, RaftLogStorageExt},
@@ -69,7 +69,7 @@ async fn entries_for_another_node_are_limited_in_bytes() {
 
 fn options() -> MetadataOptions {
     MetadataOptions {
-        node_id: 1,
+        node_id: NodeId(1),
         host: "127.0.0.1".into(),
         port: 9092,
         rack: None,
@@ -82,7 +82,7 @@ fn create(name: &str, id: u128) -> Command {
         level: peers::level::Level::FIRST,
         name: name.into(),
         topic_id: TopicId::from_u128(id),
-        assignments: vec![vec![1]],
+        assignments: vec![vec![NodeId(1)]],
         configs: BTreeMap::new(),
     }
 }

@@ -4,7 +4,7 @@
 
 use std::sync::{Arc, atomic::AtomicI64};
 
-use common::units::{LeaderEpoch, PartitionKey};
+use common::units::{LeaderEpoch, NodeId, PartitionKey};
 use metadata::is_internal;
 use storage::log::Log;
 
@@ -26,7 +26,7 @@ pub struct Replica {
     /// The wall time at which this node began to follow in this epoch.
     pub since_ms: i64,
     /// The node that leads; `None` while there is no leader.
-    pub leader: Option<i32>,
+    pub leader: Option<NodeId>,
     /// The topic's settings.
     pub config: Arc<TopicConfig>,
     /// How far this node is prepared to lead the partition.

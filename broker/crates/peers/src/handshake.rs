@@ -12,6 +12,7 @@
 use std::sync::Arc;
 
 use aws_lc_rs::{constant_time::verify_slices_are_equal, hmac};
+use common::units::NodeId;
 use parking_lot::RwLock;
 use security::secret::Secret;
 use serde::{Deserialize, Serialize};
@@ -83,7 +84,7 @@ impl ClusterName {
 #[derive(Debug)]
 pub struct Identity {
     /// The setting `node.id`.
-    pub node_id: i32,
+    pub node_id: NodeId,
     /// The TLS of this node.
     pub transport: Transport,
     /// The levels of the cluster and of the other nodes.
@@ -100,13 +101,13 @@ pub struct Identity {
 
 impl Identity {
     /// Returns the identity of a node that belongs to no cluster yet.
-    pub fn new(node_id: i32, secret: &str, transport: Transport) -> Arc<Self> {
+    pub fn new(node_id: NodeId, secret: &str, transport: Transport) -> Arc<Self> {
         Self::with_secrets(node_id, (Secret::new(secret), None), transport)
     }
 
     /// Returns such an identity that proves the first secret, and accepts proofs of both.
     pub fn with_secrets(
-        node_id: i32,
+        node_id: NodeId,
         (secret, accepted_secret): (Secret, Option<Secret>),
         transport: Transport,
     ) -> Arc<Self> {
@@ -238,7 +239,7 @@ fn proof(secret: &Secret, role: &str, greetings: [&[u8]; 2], binding: Binding) -
 }
 
 /// Returns the node that a refusal names as having data from before a recovery.
-pub fn outdated_node(refusal: &str) -> Option<i32> {
+pub fn outdated_node(refusal: &str) -> Option<NodeId> {
     let node = refusal
         .strip_suffix(OUTDATED_MESSAGE)?
         .strip_prefix("node ")?;
@@ -272,7 +273,7 @@ const WRONG_SECRET: &str = "the nodes have different values of cluster.secret";
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Hello {
     version: u32,
-    pub(super) node_id: i32,
+    pub(super) node_id: NodeId,
     pub(super) cluster: Option<ClusterName>,
     pub(super) purpose: Purpose,
     /// A random number.
@@ -358,7 +359,7 @@ pub(super) async fn call(
     binding: Binding,
     reader: &mut Reader<impl AsyncRead + Unpin>,
     writer: &mut (impl AsyncWrite + Unpin),
-) -> Result<(i32, Level), HandshakeError> {
+) -> Result<(NodeId, Level), HandshakeError> {
     let own = serde_json::to_vec(&identity.hello(purpose)).map_err(std::io::Error::other)?;
     send(writer, DONE, own.clone()).await?;
     let theirs = receive(reader).await?;

@@ -5,6 +5,7 @@ use std::{
     sync::atomic::{AtomicU32, Ordering},
 };
 
+use common::units::NodeId;
 use parking_lot::Mutex;
 
 use super::message::Kind;
@@ -16,7 +17,7 @@ pub struct Levels {
     /// The level of the cluster; 0 until it is known.
     cluster: AtomicU32,
     /// The level of each node's release at its last handshake.
-    releases: Mutex<BTreeMap<i32, Level>>,
+    releases: Mutex<BTreeMap<NodeId, Level>>,
 }
 
 impl Levels {
@@ -26,7 +27,7 @@ impl Levels {
     }
 
     /// Returns the nodes that ran a release below `level` at their last handshake.
-    pub fn nodes_below(&self, level: Level) -> Vec<i32> {
+    pub fn nodes_below(&self, level: Level) -> Vec<NodeId> {
         let releases = self.releases.lock();
         let earlier = releases.iter().filter(|(_, release)| **release < level);
         earlier.map(|(node, _)| *node).collect()
@@ -38,7 +39,7 @@ impl Levels {
         releases.values().copied().fold(Level::LATEST, Level::min)
     }
 
-    pub(super) fn note_release(&self, node: i32, level: Level) {
+    pub(super) fn note_release(&self, node: NodeId, level: Level) {
         self.releases.lock().insert(node, level);
     }
 
@@ -52,7 +53,7 @@ impl Levels {
     }
 
     /// Returns why a node with a release of this level cannot take part in the cluster.
-    pub(super) fn refuse_release(&self, node: i32, level: Level) -> Option<String> {
+    pub(super) fn refuse_release(&self, node: NodeId, level: Level) -> Option<String> {
         (!self.allows_release(level)).then(|| {
             format!(
                 "node {node} runs a release of level {level}, and the cluster has level {}; start node {node} with the release of the other nodes",
@@ -75,13 +76,13 @@ mod tests {
     #[test]
     fn an_earlier_release_lacks_only_the_levels_above_its_own() {
         let levels = Levels::default();
-        levels.note_release(4, Level(Level::LATEST.0 + 1));
+        levels.note_release(NodeId(4), Level(Level::LATEST.0 + 1));
         assert_eq!(levels.of_all_releases(), Level::LATEST);
-        levels.note_release(2, Level(2));
+        levels.note_release(NodeId(2), Level(2));
         assert_eq!(levels.of_all_releases(), Level(2));
-        levels.note_release(1, Level::FIRST);
+        levels.note_release(NodeId(1), Level::FIRST);
         assert_eq!(levels.of_all_releases(), Level::FIRST);
-        assert_eq!(levels.nodes_below(Level::FORWARD_REPORTS), [1]);
-        assert_eq!(levels.nodes_below(Level::LATEST), [1, 2]);
+        assert_eq!(levels.nodes_below(Level::FORWARD_REPORTS), [NodeId(1)]);
+        assert_eq!(levels.nodes_below(Level::LATEST), [NodeId(1), NodeId(2)]);
     }
 }

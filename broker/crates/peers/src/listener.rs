@@ -3,7 +3,7 @@
 use std::{future::Future, sync::Arc};
 
 use bytes::Bytes;
-use common::MemoryBudget;
+use common::{MemoryBudget, units::NodeId};
 use kafka_compat::{error_log, server::next_connection};
 use security::tls::{self, Stream, WriteHalf};
 use tokio::{
@@ -39,7 +39,7 @@ const QUEUED_LARGE_BYTES_MAX: usize = 1 << 20;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Caller {
     /// The node's id.
-    pub node_id: i32,
+    pub node_id: NodeId,
     /// Whether the node belongs to the same cluster. If not, it may only ask to join.
     pub is_member: bool,
 }

@@ -8,6 +8,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use common::units::NodeId;
 use parking_lot::Mutex;
 use security::tls::{ReadHalf, WriteHalf};
 use serde::{Deserialize, Serialize};
@@ -99,7 +100,7 @@ pub enum CallError {
 }
 
 /// The id that a caller expects, an address, and a purpose.
-type PeerKey = (Option<i32>, String, Purpose);
+type PeerKey = (Option<NodeId>, String, Purpose);
 
 /// All other nodes, by id, address and purpose.
 #[derive(Debug)]
@@ -131,7 +132,7 @@ impl Peers {
     }
 
     /// Returns the node with this id at this address (HOST:PORT). Calls fail while another node has the address.
-    pub fn get(&self, (node, address): (i32, &str), purpose: Purpose) -> Arc<Peer> {
+    pub fn get(&self, (node, address): (NodeId, &str), purpose: Purpose) -> Arc<Peer> {
         self.find(Some(node), address, purpose)
     }
 
@@ -140,7 +141,7 @@ impl Peers {
         self.find(None, address, purpose)
     }
 
-    fn find(&self, node: Option<i32>, address: &str, purpose: Purpose) -> Arc<Peer> {
+    fn find(&self, node: Option<NodeId>, address: &str, purpose: Purpose) -> Arc<Peer> {
         let new = || Peer {
             node,
             ..Peer::new(&self.identity, address, purpose)
@@ -153,7 +154,7 @@ impl Peers {
     /// Opens a connection to the gRPC API of the node with this id at this address (HOST:PORT).
     pub async fn connect_grpc(
         &self,
-        node: i32,
+        node: NodeId,
         address: &str,
     ) -> Result<impl AsyncRead + AsyncWrite + Send + Unpin + use<>, CallError> {
         let peer = Peer {
@@ -186,7 +187,7 @@ enum Link {
 #[derive(Debug)]
 pub struct Peer {
     /// The id that the node must have.
-    node: Option<i32>,
+    node: Option<NodeId>,
     address: String,
     purpose: Purpose,
     identity: Arc<Identity>,

@@ -1,6 +1,7 @@
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use common::units::NodeId;
 use security::{
     secret::Secret,
     tls::{self, ClientTls, PemSource, ServerTls, Stream, TlsOptions},
@@ -78,22 +79,23 @@ fn peer(identity: &Arc<Identity>, address: SocketAddr) -> Arc<Peer> {
 
 #[tokio::test]
 async fn a_call_fails_if_another_node_has_the_address() {
-    let [caller, third] = [1, 3].map(|id| Identity::new(id, "secret", Transport::default()));
+    let [caller, third] =
+        [1, 3].map(|id| Identity::new(NodeId(id), "secret", Transport::default()));
     let (address, _stop) = start(&third).await;
     let (peers, address) = (Peers::new(caller), address.to_string());
     let call = async |node| {
         let peer = peers.get((node, &address), Purpose::Control);
         peer.call(Kind::Status, vec![], TIMEOUT).await
     };
-    call(3).await.unwrap();
-    let why = call(2).await.unwrap_err().to_string();
+    call(NodeId(3)).await.unwrap();
+    let why = call(NodeId(2)).await.unwrap_err().to_string();
     assert!(why.ends_with("node 3 answers there, not node 2"), "{why}");
 }
 
 #[tokio::test]
 async fn calls_to_a_silent_node_share_one_attempt_to_connect() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let identity = Identity::new(1, "secret", Transport::default());
+    let identity = Identity::new(NodeId(1), "secret", Transport::default());
     let peer = peer(&identity, listener.local_addr().unwrap());
     for _ in 0..50 {
         let call = peer.call(Kind::Vote, vec![], Duration::from_millis(1));
@@ -107,7 +109,7 @@ async fn calls_to_a_silent_node_share_one_attempt_to_connect() {
 
 #[tokio::test]
 async fn a_large_call_gets_more_time() {
-    let identity = Identity::new(1, "", Transport::default());
+    let identity = Identity::new(NodeId(1), "", Transport::default());
     let (address, _stop) = start(&identity).await;
     let peer = peer(&identity, address);
     let small = peer.call(Kind::Snapshot, vec![], SLOW / 100).await;
@@ -118,7 +120,7 @@ async fn a_large_call_gets_more_time() {
 
 #[tokio::test]
 async fn partial_responses_arrive_in_order_and_a_slow_caller_delays_no_other() {
-    let identity = Identity::new(1, "", Transport::default());
+    let identity = Identity::new(NodeId(1), "", Transport::default());
     identity.levels.raise_cluster(Level::LATEST);
     let (address, _stop) = start(&identity).await;
     let peer = peer(&identity, address);
@@ -158,7 +160,7 @@ fn an_earlier_release_knows_the_purposes_of_second_connections() {
 #[tokio::test]
 async fn a_call_that_is_not_polled_stops_no_other() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let identity = Identity::new(1, "secret", Transport::default());
+    let identity = Identity::new(NodeId(1), "secret", Transport::default());
     let peer = peer(&identity, listener.local_addr().unwrap());
     let mut first = std::pin::pin!(peer.call(Kind::Vote, vec![1], TIMEOUT));
     assert!(futures::poll!(&mut first).is_pending());
@@ -171,9 +173,12 @@ async fn a_call_that_is_not_polled_stops_no_other() {
 
 #[tokio::test]
 async fn each_call_gets_its_own_response() {
-    let identity = Identity::new(1, "secret", Transport::default());
+    let identity = Identity::new(NodeId(1), "secret", Transport::default());
     let (address, _stop) = start(&identity).await;
-    let peer = peer(&Identity::new(2, "secret", Transport::default()), address);
+    let peer = peer(
+        &Identity::new(NodeId(2), "secret", Transport::default()),
+        address,
+    );
     // A call that is never answered delays no other.
     let endless = Arc::clone(&peer);
     tokio::spawn(async move { endless.call(Kind::Fetch, vec![], TIMEOUT).await });
@@ -193,15 +198,15 @@ async fn each_call_gets_its_own_response() {
 
 #[tokio::test]
 async fn an_earlier_release_is_refused_in_both_directions_once_the_level_is_raised() {
-    let new = Identity::new(1, "secret", Transport::default());
-    let mut old = Identity::new(2, "secret", Transport::default());
+    let new = Identity::new(NodeId(1), "secret", Transport::default());
+    let mut old = Identity::new(NodeId(2), "secret", Transport::default());
     Arc::get_mut(&mut old).unwrap().release = Level::FIRST;
     let ((new_at, _stop_new), (old_at, _stop_old)) = (start(&new).await, start(&old).await);
     let (to_old, to_new) = (peer(&new, old_at), peer(&old, new_at));
     for peer in [&to_old, &to_new] {
         peer.call(Kind::Vote, vec![1], TIMEOUT).await.unwrap();
     }
-    assert_eq!(new.levels.nodes_below(Level::LATEST), [2]);
+    assert_eq!(new.levels.nodes_below(Level::LATEST), [NodeId(2)]);
     new.levels.raise_cluster(Level::LATEST);
     // The open connection ends with its next call.
     let broken = to_new.call(Kind::Vote, vec![1], TIMEOUT).await;
@@ -231,9 +236,9 @@ async fn nodes_connect_in_each_step_of_a_change_of_the_secret() {
         )
     };
     for (of_listener, listening) in steps.into_iter().enumerate() {
-        let (address, _stop) = start(&identity(1, listening)).await;
+        let (address, _stop) = start(&identity(NodeId(1), listening)).await;
         for (of_caller, calling) in steps.into_iter().enumerate() {
-            let peer = peer(&identity(2, calling), address);
+            let peer = peer(&identity(NodeId(2), calling), address);
             let called = peer.call(Kind::Status, vec![], TIMEOUT).await;
             let is_next_step = of_listener.abs_diff(of_caller) <= 1;
             assert_eq!(called.is_ok(), is_next_step, "{listening:?} {calling:?}");
@@ -243,7 +248,7 @@ async fn nodes_connect_in_each_step_of_a_change_of_the_secret() {
 
 #[tokio::test]
 async fn nodes_refuse_each_other_with_the_reason() {
-    let listening = Identity::new(1, "secret", Transport::default());
+    let listening = Identity::new(NodeId(1), "secret", Transport::default());
     listening.set_cluster(cluster("a", 1));
     let (address, _stop) = start(&listening).await;
     for (secret, name, expected) in [
@@ -263,7 +268,7 @@ async fn nodes_refuse_each_other_with_the_reason() {
             "node 1 has data from before the cluster was recovered",
         ),
     ] {
-        let calling = Identity::new(2, secret, Transport::default());
+        let calling = Identity::new(NodeId(2), secret, Transport::default());
         if let Some(name) = name {
             calling.set_cluster(name);
         }
@@ -276,11 +281,11 @@ async fn nodes_refuse_each_other_with_the_reason() {
 
 #[tokio::test]
 async fn a_recovered_node_with_a_new_secret_ends_an_outdated_one() {
-    let outdated = Identity::new(1, "old", Transport::default());
+    let outdated = Identity::new(NodeId(1), "old", Transport::default());
     outdated.set_cluster(cluster("a", 1));
     let (address, _stop) = start(&outdated).await;
     let secrets = (Secret::new("new"), Some(Secret::new("old")));
-    let recovered = Identity::with_secrets(2, secrets, Transport::default());
+    let recovered = Identity::with_secrets(NodeId(2), secrets, Transport::default());
     recovered.set_cluster(ClusterName {
         recoveries: Some(1),
         ..cluster("a", 2)
@@ -293,11 +298,11 @@ async fn a_recovered_node_with_a_new_secret_ends_an_outdated_one() {
 
 #[tokio::test]
 async fn a_node_without_the_cluster_is_no_member() {
-    let listening = Identity::new(1, "", Transport::default());
+    let listening = Identity::new(NodeId(1), "", Transport::default());
     listening.set_cluster(cluster("a", 1));
     let (address, _stop) = start(&listening).await;
     for (name, is_member) in [(None, "false"), (Some(cluster("a", 1)), "true")] {
-        let calling = Identity::new(2, "", Transport::default());
+        let calling = Identity::new(NodeId(2), "", Transport::default());
         if let Some(name) = name {
             calling.set_cluster(name);
         }
@@ -309,7 +314,7 @@ async fn a_node_without_the_cluster_is_no_member() {
 
 #[tokio::test]
 async fn callers_notice_a_broken_connection_and_connect_again() {
-    let identity = Identity::new(1, "", Transport::default());
+    let identity = Identity::new(NodeId(1), "", Transport::default());
     let (address, stop) = start(&identity).await;
     let peer = peer(&identity, address);
     peer.call(Kind::Vote, vec![], TIMEOUT).await.unwrap();
@@ -337,7 +342,7 @@ async fn callers_notice_a_broken_connection_and_connect_again() {
 
 #[tokio::test]
 async fn strangers_are_disconnected() {
-    let (address, _stop) = start(&Identity::new(1, "", Transport::default())).await;
+    let (address, _stop) = start(&Identity::new(NodeId(1), "", Transport::default())).await;
     let mut stream = TcpStream::connect(address).await.unwrap();
     stream.write_all(b"GET / HTTP/1.1\r\n\r\n").await.unwrap();
     let mut rest = Vec::new();
@@ -360,7 +365,7 @@ fn certificate() -> Arc<ServerTls> {
     Arc::new(ServerTls::open(TlsOptions::between_nodes(identity)).unwrap())
 }
 
-fn with_tls(node: i32) -> Arc<Identity> {
+fn with_tls(node: NodeId) -> Arc<Identity> {
     Identity::new(
         node,
         "secret",
@@ -372,9 +377,9 @@ fn with_tls(node: i32) -> Arc<Identity> {
 async fn nodes_use_tls_if_both_have_it() {
     let plain = |node| Identity::new(node, "secret", Transport::default());
     for (listener, caller, is_encrypted) in [
-        (with_tls(1), with_tls(2), true),
-        (with_tls(1), plain(2), false),
-        (plain(1), with_tls(2), false),
+        (with_tls(NodeId(1)), with_tls(NodeId(2)), true),
+        (with_tls(NodeId(1)), plain(NodeId(2)), false),
+        (plain(NodeId(1)), with_tls(NodeId(2)), false),
     ] {
         let (address, _stop) = start(&listener).await;
         // The payload is larger than the buffers of TLS and of the socket.
@@ -393,9 +398,9 @@ async fn a_proxy_between_nodes_can_neither_decrypt_nor_remove_tls() {
         (true, "different values of cluster.secret"),
         (false, "have TLS, but their handshake has failed"),
     ] {
-        let (address, _stop) = start(&with_tls(1)).await;
+        let (address, _stop) = start(&with_tls(NodeId(1))).await;
         let proxy = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let caller = peer(&with_tls(2), proxy.local_addr().unwrap());
+        let caller = peer(&with_tls(NodeId(2)), proxy.local_addr().unwrap());
         tokio::spawn(async move {
             let (first, _) = proxy.accept().await.unwrap();
             let to = TcpStream::connect(address).await.unwrap();

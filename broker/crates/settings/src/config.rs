@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, path::PathBuf, str::FromStr, sync::Arc, time::Duration};
 
-use common::header_aliases::Alias;
+use common::{header_aliases::Alias, units::NodeId};
 use recurrence::Zones;
 use security::secret::Secret;
 
@@ -49,7 +49,7 @@ pub struct Config {
     /// `transaction.*`, `transactional.*`
     pub transactions: TransactionConfig,
     /// `node.id`
-    pub node_id: i32,
+    pub node_id: NodeId,
     /// `log.dirs`
     pub data_dir: PathBuf,
     /// `num.partitions`

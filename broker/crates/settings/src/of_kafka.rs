@@ -208,7 +208,7 @@ mod tests {
         let config =
             with("KAFKA_SCHEMA_REGISTRY_URL=localhost:8085 KAFKA_CONSOLE_ENABLE=8 KAFKA_NODE_ID=7");
         let config = config.unwrap();
-        assert_eq!((config.node_id, &config.schema_registry_url), (7, &None));
+        assert_eq!((config.node_id.0, &config.schema_registry_url), (7, &None));
         let valid = with("KAFKA_SCHEMA_REGISTRY_URL=http://localhost:8085").unwrap();
         assert!(valid.schema_registry_url.is_some());
         assert!(with("KAFKA_NUM_PARTITIONS=x").is_err());
@@ -234,7 +234,7 @@ mod tests {
     fn a_file_in_kafkas_format_works() {
         let text = "\u{feff}# Comment\r\nnode.id = 7\r\nlisteners=A://localhost:1,\\\r\n  B://localhost:2\r\nlistener.security.protocol.map=A:PLAINTEXT,B:PLAINTEXT\r\n";
         let config = of_file("server.properties", text).unwrap();
-        assert_eq!((config.node_id, config.listeners.kafka.len()), (7, 2));
+        assert_eq!((config.node_id.0, config.listeners.kafka.len()), (7, 2));
         let why = of_file("server.conf", "log.dirs=/data\n").unwrap_err();
         assert!(why.ends_with("format with .properties"), "{why}");
     }
@@ -287,11 +287,11 @@ mod tests {
     fn variables_of_kafka_apply_only_on_request_and_lose_against_ours() {
         let variables = "KAFKA_BROKER_ID=7 KAFKA_CFG_NUM_PARTITIONS=4 KAFKA_PORT=tcp://10.0.0.1:9092 KAFKA_PROCESS_ROLES=broker,controller \
                          KAFKA_LISTENERS=PLAINTEXT://localhost:1,CONTROLLER://:2 KAFKA_CONTROLLER_LISTENER_NAMES=CONTROLLER";
-        assert_eq!(of_env(variables).unwrap().node_id, 1);
+        assert_eq!(of_env(variables).unwrap().node_id.0, 1);
         let enabled =
             format!("CHRONOS_NUM_PARTITIONS=5 {variables} CHRONOS_KAFKA_VARIABLES_ENABLE=true");
         let config = of_env(&enabled).unwrap();
-        assert_eq!((config.node_id, config.num_partitions), (7, 5));
+        assert_eq!((config.node_id.0, config.num_partitions), (7, 5));
         assert_eq!(config.listeners.kafka.len(), 1);
         assert!(of_env(&format!("{enabled} KAFKA_CFG_PROCESS_ROLES=broker")).is_err());
         let of_cluster = format!("{enabled} KAFKA_CONTROLLER_QUORUM_VOTERS=7@a:2,8@b:2");

@@ -30,7 +30,7 @@ fn an_unusual_value_of_each_number_is_seen() {
         "auto.create.topics.enable=false",
     ])
     .unwrap();
-    assert_eq!((c.node_id, c.num_partitions), (7, 9));
+    assert_eq!((c.node_id.0, c.num_partitions), (7, 9));
     assert_eq!(c.flush_interval, Duration::from_millis(12));
     assert_eq!(
         (c.schedule_max_delay_ms, c.segment_ms, c.retention_ms),
@@ -135,7 +135,7 @@ fn later_layers_win() {
     .unwrap();
     let env = [("CHRONOS_NUM_PARTITIONS".to_owned(), "5".to_owned())];
     let c = Config::new(load(Some(&file), &env, &["node.id=8".into()]).unwrap()).unwrap();
-    assert_eq!((c.num_partitions, c.node_id), (5, 8));
+    assert_eq!((c.num_partitions, c.node_id.0), (5, 8));
     assert_eq!(c.text("message.max.bytes"), ("44", Layer::File));
     std::fs::write(&file, "nope = 1").unwrap();
     assert!(

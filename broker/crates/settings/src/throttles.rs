@@ -1,5 +1,7 @@
 //! The limits of the rate at which replicas copy that are not in sync: ours for all of them, and Kafka's for those that a topic lists.
 
+use common::units::NodeId;
+
 use crate::{COPY_RATE, ConfigError, FOLLOWER_RATE, LEADER_RATE, Loaded, list_items};
 
 /// The setting of a topic that lists the leaders with a limit.
@@ -31,7 +33,7 @@ impl CopyRates {
 }
 
 /// Returns whether a list of throttled replicas has the replica of a partition on a node.
-pub fn lists(list: &str, partition: i32, node: i32) -> bool {
+pub fn lists(list: &str, partition: i32, node: NodeId) -> bool {
     let is_replica = |item: &str| {
         let numbers = item.split_once(':');
         numbers.is_some_and(|(a, b)| (a.parse(), b.parse()) == (Ok(partition), Ok(node)))
@@ -65,7 +67,7 @@ mod tests {
             ("", false),
         ] {
             assert_eq!(refuse_list(list), None, "{list}");
-            assert_eq!(lists(list, 3, 2), has_it, "{list}");
+            assert_eq!(lists(list, 3, NodeId(2)), has_it, "{list}");
         }
         for wrong in ["x", "3", "*,0:1", "0:-1", "0:1:2"] {
             assert!(refuse_list(wrong).is_some(), "{wrong}");

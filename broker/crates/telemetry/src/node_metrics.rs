@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeSet, HashMap};
 
-use common::units::TopicId;
+use common::units::{NodeId, TopicId};
 use metadata::{Image, JobState, Quorum, ReplayJob};
 use parking_lot::Mutex;
 use prometheus::{GaugeVec, IntCounter, IntGauge, IntGaugeVec};
@@ -32,7 +32,7 @@ pub struct NodeFacts<'a> {
     /// The partitions that this node leads, and of which too few replicas keep up.
     pub stalled: BTreeSet<(TopicId, i32)>,
     /// The id of this node.
-    pub node_id: i32,
+    pub node_id: NodeId,
     /// When the node started, in milliseconds of wall time.
     pub started_ms: i64,
     /// All replay jobs, also ended ones.

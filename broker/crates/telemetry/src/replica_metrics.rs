@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use common::units::TopicId;
+use common::units::{NodeId, TopicId};
 use metadata::Image;
 use prometheus::IntGauge;
 
@@ -38,7 +38,7 @@ impl ReplicaMetrics {
         })
     }
 
-    pub(super) fn update(&self, image: &Image, node: i32, stalled: &BTreeSet<(TopicId, i32)>) {
+    pub(super) fn update(&self, image: &Image, node: NodeId, stalled: &BTreeSet<(TopicId, i32)>) {
         let counts = Counts::of(image, node, stalled);
         self.under_replicated.set(counts.under_replicated);
         self.under_min_isr.set(counts.under_min_isr);
@@ -57,7 +57,7 @@ struct Counts {
 }
 
 impl Counts {
-    fn of(image: &Image, node: i32, stalled: &BTreeSet<(TopicId, i32)>) -> Self {
+    fn of(image: &Image, node: NodeId, stalled: &BTreeSet<(TopicId, i32)>) -> Self {
         let nodes = image.nodes();
         let mut counts = Self::default();
         for topic in image.topics.values() {
@@ -91,12 +91,17 @@ mod tests {
 
     #[test]
     fn each_node_counts_what_it_leads_and_what_nobody_leads() {
-        let mut image = Image::of_three_nodes(&[3]);
+        let mut image = Image::of_three_nodes(&[NodeId(3)]);
         image.apply(Command::CreateTopic {
             level: peers::level::Level::FIRST,
             name: "t".into(),
             topic_id: TopicId::from_u128(1),
-            assignments: vec![vec![1, 2], vec![1, 2, 3], vec![1, 3], vec![3]],
+            assignments: vec![
+                vec![NodeId(1), NodeId(2)],
+                vec![NodeId(1), NodeId(2), NodeId(3)],
+                vec![NodeId(1), NodeId(3)],
+                vec![NodeId(3)],
+            ],
             configs: BTreeMap::from([("min.insync.replicas".into(), "2".into())]),
         });
         let counts = |under_replicated, under_min_isr| Counts {
@@ -105,9 +110,9 @@ mod tests {
             without_leader: 1,
             lacking_ids: 0,
         };
-        assert_eq!(Counts::of(&image, 1, &[].into()), counts(2, 1));
-        assert_eq!(Counts::of(&image, 2, &[].into()), counts(0, 0));
+        assert_eq!(Counts::of(&image, NodeId(1), &[].into()), counts(2, 1));
+        assert_eq!(Counts::of(&image, NodeId(2), &[].into()), counts(0, 0));
         let stalled = [(TopicId::from_u128(1), 0)].into();
-        assert_eq!(Counts::of(&image, 1, &stalled), counts(3, 2));
+        assert_eq!(Counts::of(&image, NodeId(1), &stalled), counts(3, 2));
     }
 }

@@ -1,13 +1,13 @@
 //! The steps of a history: faults, and what operators do.
 
+use common::units::NodeId;
+
 use super::node::Disk;
 use super::plan::{Action, Step};
 use super::random::Random;
 use super::simulated_log::SimulatedLog;
 use super::world::{Event, Machine, TICK_MS, World};
-use crate::isr_change;
-use crate::partition::ConfiguredPartition;
-use crate::{Millis, NodeId};
+use crate::{Millis, isr_change, partition::ConfiguredPartition};
 
 impl<L: SimulatedLog> World<L> {
     pub(super) fn start(&mut self, id: NodeId, process: u32) {
@@ -99,7 +99,7 @@ impl<L: SimulatedLog> World<L> {
     fn lose_tail(&mut self, victim: NodeId, down: Millis, step: &Step) {
         let mut random = Random::new(self.plan.seed, u64::from(step.number) << 32);
         let is_only_loss = !self.env.checker.has_open_loss(&self.controller.image);
-        for node in 1..=self.plan.nodes {
+        for node in self.plan.node_ids() {
             let loses = node == victim && is_only_loss;
             self.env.stats.count(if loses {
                 "tails lost"

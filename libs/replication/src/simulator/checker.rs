@@ -2,13 +2,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use common::units::NodeId;
+
 use super::derived::Checkpoint;
 use super::log::{Frame, Log, ReadUpTo, Unit};
 use super::message::{Answer, Attempt, Image, Request, Ticket};
 use super::simulated_log::SimulatedLog;
-
-use crate::clocks::{Estimate, Verdict};
-use crate::{LeaderEpoch, Millis, NodeId, Offset};
+use crate::{
+    LeaderEpoch, Millis, Offset,
+    clocks::{Estimate, Verdict},
+};
 
 /// How much too early a record may be visible: the right clocks differ by less than this.
 const EARLY_MS_MAX: Millis = 200;

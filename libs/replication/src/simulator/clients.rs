@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use common::units::NodeId;
+
 use super::env::Env;
 use super::message::{Answer, Attempt, CLIENTS, Image, Message, Request, Ticket};
 use super::plan::{Action, Step};
 use super::random::Random;
-use crate::partition::is_live;
-use crate::{Millis, NodeId, Offset};
+use crate::{Millis, Offset, partition::is_live};
 
 /// For how long a client sends a request again.
 const RETRY_MS: Millis = 1_500;

@@ -3,15 +3,20 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
+use common::units::NodeId;
+
 use super::env::Env;
 use super::message::{CONTROLLER, Heartbeat, Image, KnownLoss, Message};
-use crate::comparison::{self, Outcome, Reports};
-use crate::election::{self, CandidateLog};
-use crate::fencing::Fencing;
-use crate::isr_change::{self, IsrProposal};
-use crate::partition::{ConfiguredPartition, Nodes, is_live};
-use crate::registration::{self, Registration, RegistrationRefusal};
-use crate::{BrokerEpoch, LeaderEpoch, Millis, NodeId, repair};
+use crate::{
+    BrokerEpoch, LeaderEpoch, Millis,
+    comparison::{self, Outcome, Reports},
+    election::{self, CandidateLog},
+    fencing::Fencing,
+    isr_change::{self, IsrProposal},
+    partition::{ConfiguredPartition, Nodes, is_live},
+    registration::{self, Registration, RegistrationRefusal},
+    repair,
+};
 
 /// The default of `cluster.session.timeout.ms`.
 const SESSION_TIMEOUT_MS: Millis = 2_000;

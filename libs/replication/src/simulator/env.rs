@@ -2,9 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use common::units::NodeId;
+
 use super::checker::Checker;
 use super::message::Message;
-use crate::{Millis, NodeId};
+use crate::Millis;
 
 /// Counts what happened in histories.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

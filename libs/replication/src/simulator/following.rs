@@ -1,16 +1,20 @@
 //! A node that copies the leader's log.
 
+use common::units::NodeId;
+
 use super::derived::{Checkpoint, Derived};
 use super::env::Env;
 use super::message::Message;
 use super::node::{self, Node, Part};
 use super::simulated_log::SimulatedLog;
 use super::waits::Committed;
-use crate::fetch::FetchResponse;
-use crate::follower::{Follower, Step};
-use crate::log::Offsets;
-use crate::push::Position;
-use crate::{BrokerEpoch, Millis, NodeId};
+use crate::{
+    BrokerEpoch, Millis,
+    fetch::FetchResponse,
+    follower::{Follower, Step},
+    log::Offsets,
+    push::Position,
+};
 
 /// After this time without a response, the follower fetches again.
 const FETCH_TIMEOUT_MS: Millis = 1_000;

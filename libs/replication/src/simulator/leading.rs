@@ -2,18 +2,22 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use common::units::NodeId;
+
 use super::env::Env;
 use super::log::{Frame, ReadUpTo, Unit};
 use super::message::{Answer, Attempt, CONTROLLER, Message, Request, Ticket};
 use super::node::{self, Node, Part, Process};
 use super::simulated_log::SimulatedLog;
 use super::waits::Committed;
-use crate::fetch::{self, Ack, FetchOutcome, FetchRequest, FetchResponse};
-use crate::in_sync::{InSyncReplicas, LeaderLog};
-use crate::log::Offsets;
-use crate::push::{FetchCursor, Position, SentUnits};
-use crate::takeover::{FIRE_AHEAD_MS_MAX, Takeover};
-use crate::{LeaderEpoch, Millis, NodeId, Offset};
+use crate::{
+    LeaderEpoch, Millis, Offset,
+    fetch::{self, Ack, FetchOutcome, FetchRequest, FetchResponse},
+    in_sync::{InSyncReplicas, LeaderLog},
+    log::Offsets,
+    push::{FetchCursor, Position, SentUnits},
+    takeover::{FIRE_AHEAD_MS_MAX, Takeover},
+};
 
 /// How long a fetch waits for new records.
 const FETCH_WAIT_MS: Millis = 300;

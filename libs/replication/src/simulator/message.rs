@@ -2,19 +2,23 @@
 
 use std::rc::Rc;
 
-use crate::election::CandidateLog;
-use crate::fetch::{Ack, FetchRequest, FetchResponse};
-use crate::isr_change::{IsrProposal, IsrRefusal};
-use crate::partition::{ConfiguredPartition, Nodes};
-use crate::push::Position;
-use crate::registration::Registration;
-use crate::repair::Report;
-use crate::{BrokerEpoch, LeaderEpoch, Millis, NodeId, Offset};
+use common::units::NodeId;
+
+use crate::{
+    BrokerEpoch, LeaderEpoch, Millis, Offset,
+    election::CandidateLog,
+    fetch::{Ack, FetchRequest, FetchResponse},
+    isr_change::{IsrProposal, IsrRefusal},
+    partition::{ConfiguredPartition, Nodes},
+    push::Position,
+    registration::Registration,
+    repair::Report,
+};
 
 /// The address of the controller.
-pub(super) const CONTROLLER: NodeId = 0;
+pub(super) const CONTROLLER: NodeId = NodeId(0);
 /// The address of all clients.
-pub(super) const CLIENTS: NodeId = -1;
+pub(super) const CLIENTS: NodeId = NodeId(-1);
 
 /// The metadata at one moment.
 #[derive(Clone, Debug)]

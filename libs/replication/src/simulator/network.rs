@@ -2,11 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use common::units::NodeId;
+
 use super::env::Stats;
 use super::message::CLIENTS;
 use super::plan::{Noise, Plan};
 use super::random::Random;
-use crate::{Millis, NodeId};
+use crate::Millis;
 
 #[derive(Debug, Default)]
 struct Link {
@@ -54,8 +56,8 @@ impl Network {
         let link = self.links.entry((from, to)).or_default();
         link.messages += 1;
         // What happens to a message does not depend on other links, so that a shortened history stays similar.
-        let part =
-            (link.messages << 8) | u64::from((from + 1).unsigned_abs() << 4 | to.unsigned_abs());
+        let part = (link.messages << 8)
+            | u64::from((from.0 + 1).unsigned_abs() << 4 | to.0.unsigned_abs());
         let mut random = Random::new(self.seed, part);
         if now < link.cut_until || random.chance(self.noise.drop) {
             stats.count("messages dropped");

@@ -2,6 +2,8 @@
 
 use std::rc::Rc;
 
+use common::units::NodeId;
+
 use super::derived::{Checkpoint, Derived};
 use super::env::Env;
 use super::following::Following;
@@ -10,12 +12,14 @@ use super::log::Role;
 use super::message::{CLIENTS, CONTROLLER, Heartbeat, Image, KnownLoss, Message, Ticket};
 use super::simulated_log::SimulatedLog;
 use super::waits::{Committed, Waits};
-use crate::clocks::{Clocks, Now, Verdict};
-use crate::election::CandidateLog;
-use crate::in_sync::InSyncReplicas;
-use crate::registration::Registration;
-use crate::repair::{self, Condition};
-use crate::{BrokerEpoch, LeaderEpoch, Millis, NodeId};
+use crate::{
+    BrokerEpoch, LeaderEpoch, Millis,
+    clocks::{Clocks, Now, Verdict},
+    election::CandidateLog,
+    in_sync::InSyncReplicas,
+    registration::Registration,
+    repair::{self, Condition},
+};
 
 const HEARTBEAT_MS: Millis = 400;
 const CHECKPOINT_MS: Millis = 300;

@@ -1,7 +1,9 @@
 //! What happens in a history: the cluster, its network, and the steps of clients, operators and faults. All of it follows from the seed.
 
+use common::units::NodeId;
+
 use super::random::Random;
-use crate::{Millis, NodeId};
+use crate::Millis;
 
 /// A step from outside. Faults end by themselves, so that each step can be left out.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -68,7 +70,7 @@ pub struct Plan {
     /// The seed.
     pub seed: u64,
     /// How many nodes there are.
-    pub nodes: NodeId,
+    pub nodes: i32,
     /// The first replicas.
     pub replicas: Vec<NodeId>,
     /// The setting `min.insync.replicas`.
@@ -123,11 +125,12 @@ impl Plan {
         // A third of the errors have seconds, a third hours, and a third weeks.
         let ahead = ahead * 500_i64.pow((ahead.unsigned_abs() % 3) as u32);
         let has_wrong_clock = min_isr > 1 && random.chance(300);
-        let wrong_clock = has_wrong_clock.then(|| (random.range(1, nodes.into()) as NodeId, ahead));
+        let wrong_clock =
+            has_wrong_clock.then(|| (NodeId(random.range(1, nodes.into()) as i32), ahead));
         let mut plan = Self {
             seed,
             nodes,
-            replicas: (1..=count).collect(),
+            replicas: (1..=count).map(NodeId).collect(),
             min_isr,
             acks_after_sync: random.chance(800),
             unclean: random.chance(100),
@@ -175,9 +178,14 @@ impl Plan {
         }
     }
 
+    /// Returns the ids of all nodes.
+    pub(super) fn node_ids(&self) -> impl Iterator<Item = NodeId> + use<> {
+        (1..=self.nodes).map(NodeId)
+    }
+
     fn fault(&self, random: &mut Random) -> Action {
-        let node = random.range(1, i64::from(self.nodes) + 1) as NodeId;
-        let other = random.range(0, i64::from(self.nodes) + 1) as NodeId;
+        let node = NodeId(random.range(1, i64::from(self.nodes) + 1) as i32);
+        let other = NodeId(random.range(0, i64::from(self.nodes) + 1) as i32);
         let brief = random.range(10, 600);
         let long = random.range(100, 4_000);
         let time = if random.chance(600) { brief } else { long };
@@ -202,7 +210,7 @@ impl Plan {
 
     fn reassign(&self, random: &mut Random) -> Action {
         let count = random.range(1, i64::from(self.nodes) + 1) as usize;
-        let mut nodes: Vec<NodeId> = (1..=self.nodes).collect();
+        let mut nodes: Vec<NodeId> = self.node_ids().collect();
         let from = random.range(0, i64::from(self.nodes)) as usize;
         nodes.rotate_left(from);
         // A wrong clock is only recognized among several.

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use common::units::NodeId;
+
 use super::checker::{Checker, Violation};
 use super::clients::{Clients, TIMEOUT_MS, is_healthy};
 use super::controller::Controller;
@@ -14,9 +16,10 @@ use super::node::{Disk, Node, Part};
 use super::plan::{Action, Plan, Step};
 use super::random::Random;
 use super::simulated_log::SimulatedLog;
-use crate::partition::{ConfiguredPartition, NodeState};
-
-use crate::{Millis, NodeId};
+use crate::{
+    Millis,
+    partition::{ConfiguredPartition, NodeState},
+};
 
 pub(super) const TICK_MS: Millis = 60;
 /// How long the cluster may need after the last fault.
@@ -112,11 +115,11 @@ impl<L: SimulatedLog> World<L> {
         let state = |id: NodeId| NodeState {
             // The nodes have registered their first start.
             start: 1,
-            broker_epoch: id.into(),
+            broker_epoch: id.0.into(),
             fenced: false,
             delays_commits: false,
         };
-        let nodes: BTreeMap<_, _> = (1..=plan.nodes).map(|id| (id, state(id))).collect();
+        let nodes: BTreeMap<_, _> = plan.node_ids().map(|id| (id, state(id))).collect();
         let partition = ConfiguredPartition::new(&plan.replicas, plan.min_isr);
         let mut world = Self {
             env: Env {
@@ -137,7 +140,7 @@ impl<L: SimulatedLog> World<L> {
             last_requests: LAST_REQUESTS,
             plan: plan.clone(),
         };
-        for id in 1..=plan.nodes {
+        for id in plan.node_ids() {
             world.add_machine(id);
             world.schedule(0, Event::Start(id, 0));
         }
@@ -166,7 +169,7 @@ impl<L: SimulatedLog> World<L> {
             },
             drawn_starts: 0,
             log_failed: false,
-            clock_ahead: wrong.map_or(Millis::from(id) * 30 - 90, |(_, ahead)| ahead),
+            clock_ahead: wrong.map_or(Millis::from(id.0) * 30 - 90, |(_, ahead)| ahead),
             disk,
             process: None,
         };
@@ -301,7 +304,7 @@ impl<L: SimulatedLog> World<L> {
                 && let Some(sync) = log.and_then(Log::start_sync)
             {
                 machine.syncs += 1;
-                let part = machine.syncs << 8 | 0xf0 | u64::from(id.unsigned_abs());
+                let part = machine.syncs << 8 | 0xf0 | u64::from(id.0.unsigned_abs());
                 let mut random = Random::new(self.plan.seed, part);
                 let delay = match self.plan.acks_after_sync {
                     true if machine.slow_until > now => random.range(50, 800),

@@ -6,6 +6,7 @@ use std::{
 };
 
 use anyhow::{Context, bail, ensure};
+use common::units::NodeId;
 use settings::Config;
 use storage::{
     data_dir::{DataDir, FORMAT, RESTORING},
@@ -16,7 +17,7 @@ use storage::{
 pub(super) struct NewFolder {
     pub(super) dir: DataDir,
     data: PathBuf,
-    node: i32,
+    node: NodeId,
 }
 
 impl NewFolder {

@@ -6,7 +6,7 @@ mod store;
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use common::units::{LeaderEpoch, Offset, PartitionKey, TimestampMs, TopicId};
+use common::units::{LeaderEpoch, NodeId, Offset, PartitionKey, TimestampMs, TopicId};
 use metadata::{Command, Image, KnownGeneration};
 use object_store::memory::InMemory;
 use parking_lot::Mutex;
@@ -125,7 +125,7 @@ fn image() -> Image {
         image.apply(Command::CreateTopic {
             name: name.into(),
             topic_id: TopicId::from_u128(id),
-            assignments: vec![vec![1]],
+            assignments: vec![vec![NodeId(1)]],
             configs: BTreeMap::new(),
             level: Level::FIRST,
         });

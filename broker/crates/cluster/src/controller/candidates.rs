@@ -5,6 +5,7 @@ use std::{
     time::Duration,
 };
 
+use common::units::NodeId;
 use metadata::Image;
 use replication::{
     comparison::{WAIT_MS, shows_loss},
@@ -25,14 +26,14 @@ pub(super) const WAIT: Duration = Duration::from_millis(WAIT_MS.unsigned_abs());
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ComparisonNeeded {
     /// This other member runs, and has not opened its logs yet.
-    Starting(i32),
+    Starting(NodeId),
     /// The log of the live member may have lost committed records.
     ShowsLoss,
 }
 
 /// Returns a member of the ISR that runs, but is not ready to report its log.
-fn starting_member(image: &Image, isr: &[i32], running: &BTreeSet<i32>) -> Option<i32> {
-    let is_starting = |node: &i32| running.contains(node) && !image.is_live(*node);
+fn starting_member(image: &Image, isr: &[NodeId], running: &BTreeSet<NodeId>) -> Option<NodeId> {
+    let is_starting = |node: &NodeId| running.contains(node) && !image.is_live(*node);
     isr.iter().copied().find(is_starting)
 }
 
@@ -56,7 +57,7 @@ pub(super) struct Leaderless {
 
 /// The reports by partition and node.
 #[derive(Debug, Default)]
-pub(super) struct Candidates(HashMap<PartitionId, (i32, BTreeMap<i32, Report>)>);
+pub(super) struct Candidates(HashMap<PartitionId, (i32, BTreeMap<NodeId, Report>)>);
 
 impl Candidates {
     /// Notes the logs that a node has in this start.
@@ -83,7 +84,7 @@ impl Candidates {
     pub(super) fn leaderless(
         &mut self,
         image: &Image,
-        running: &BTreeSet<i32>,
+        running: &BTreeSet<NodeId>,
         now: Instant,
     ) -> Vec<Leaderless> {
         let nodes = image.nodes();
@@ -129,7 +130,7 @@ impl Candidates {
     pub(super) fn needed_comparisons(
         &self,
         image: &Image,
-        running: &BTreeSet<i32>,
+        running: &BTreeSet<NodeId>,
     ) -> Vec<(PartitionId, ComparisonNeeded)> {
         let nodes = image.nodes();
         let needed = self.0.iter().filter_map(|(partition, (epoch, reports))| {
@@ -159,16 +160,16 @@ mod tests {
 
     /// Returns the metadata of three nodes, of which 1 was the only one in sync and is lost. The partition has no leader in epoch 4.
     fn image() -> Image {
-        image_with(&[1])
+        image_with(&[NodeId(1)])
     }
 
-    fn image_with(isr: &[i32]) -> Image {
-        let mut image = Image::of_three_nodes(&[1]);
+    fn image_with(isr: &[NodeId]) -> Image {
+        let mut image = Image::of_three_nodes(&[NodeId(1)]);
         image.apply(Command::CreateTopic {
             level: peers::level::Level::FIRST,
             name: "t".into(),
             topic_id: PARTITION.0,
-            assignments: vec![vec![1, 2, 3]],
+            assignments: vec![vec![NodeId(1), NodeId(2), NodeId(3)]],
             configs: BTreeMap::default(),
         });
         let state = PartitionState {
@@ -176,7 +177,7 @@ mod tests {
             leader_epoch: 4,
             isr: isr.to_vec(),
             partition_epoch: 9,
-            ..PartitionState::new(vec![1, 2, 3])
+            ..PartitionState::new(vec![NodeId(1), NodeId(2), NodeId(3)])
         };
         image.apply(Command::ChangeCluster(ClusterChange {
             partitions: vec![PartitionChange {
@@ -190,7 +191,7 @@ mod tests {
         image
     }
 
-    fn reported(node: i32, leader_epoch: i32, log_end: i64) -> Vec<ReportedLog> {
+    fn reported(node: NodeId, leader_epoch: i32, log_end: i64) -> Vec<ReportedLog> {
         vec![ReportedLog {
             partition: PARTITION,
             leader_epoch,
@@ -205,13 +206,17 @@ mod tests {
 
     #[test]
     fn the_wait_does_not_run_while_a_member_opens_its_logs() {
-        let (image, start) = (image_with(&[1, 2]), Instant::now());
+        let (image, start) = (image_with(&[NodeId(1), NodeId(2)]), Instant::now());
         let mut candidates = Candidates::default();
-        candidates.report(2, &reported(2, 4, 10), start);
-        candidates.report(3, &reported(3, 4, 20), start);
+        candidates.report(2, &reported(NodeId(2), 4, 10), start);
+        candidates.report(3, &reported(NodeId(3), 4, 20), start);
         for (running, has_waited, needed) in [
-            ([1, 3].into(), false, ComparisonNeeded::Starting(1)),
-            ([3].into(), true, ComparisonNeeded::ShowsLoss),
+            (
+                [NodeId(1), NodeId(3)].into(),
+                false,
+                ComparisonNeeded::Starting(NodeId(1)),
+            ),
+            ([NodeId(3)].into(), true, ComparisonNeeded::ShowsLoss),
         ] {
             let found = candidates.leaderless(&image, &running, start + 10 * WAIT);
             assert_eq!(found[0].has_waited, has_waited);
@@ -226,15 +231,15 @@ mod tests {
     fn logs_count_when_all_live_replicas_have_reported_theirs() {
         let (image, now) = (image(), Instant::now());
         let mut candidates = Candidates::default();
-        candidates.report(2, &reported(2, 4, 10), now);
+        candidates.report(2, &reported(NodeId(2), 4, 10), now);
         assert_eq!(candidates.leaderless(&image, &BTreeSet::new(), now), []);
-        candidates.report(2, &reported(3, 4, 20), now);
+        candidates.report(2, &reported(NodeId(3), 4, 20), now);
         assert_eq!(
             candidates.leaderless(&image, &BTreeSet::new(), now),
             [],
             "from an earlier start"
         );
-        candidates.report(3, &reported(3, 4, 20), now);
+        candidates.report(3, &reported(NodeId(3), 4, 20), now);
         let ends = |found: Vec<Leaderless>| -> Vec<i64> {
             let logs = found.into_iter().flat_map(|found| found.logs);
             logs.map(|log| log.log_end).collect()
@@ -243,7 +248,7 @@ mod tests {
             ends(candidates.leaderless(&image, &BTreeSet::new(), now)),
             [10, 20]
         );
-        candidates.report(3, &reported(3, 5, 20), now);
+        candidates.report(3, &reported(NodeId(3), 5, 20), now);
         assert_eq!(
             candidates.leaderless(&image, &BTreeSet::new(), now),
             [],

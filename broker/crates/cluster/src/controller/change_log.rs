@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use common::units::NodeId;
 use metadata::{ClusterChange, Image, PartitionState};
 use tracing::{debug, info, warn};
 
@@ -17,13 +18,13 @@ pub(super) enum Cause<'a> {
 /// One difference between two states of a partition. They are logged in this order.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Change {
-    Damaged(i32),
-    Offline(i32),
-    Online(i32),
-    LeftIsr(i32),
-    JoinedIsr(i32),
-    Replicas { from: Vec<i32>, to: Vec<i32> },
-    Leader { from: i32, to: i32 },
+    Damaged(NodeId),
+    Offline(NodeId),
+    Online(NodeId),
+    LeftIsr(NodeId),
+    JoinedIsr(NodeId),
+    Replicas { from: Vec<NodeId>, to: Vec<NodeId> },
+    Leader { from: NodeId, to: NodeId },
 }
 
 /// The changes of a decision, each with the names and leader epochs of its partitions.
@@ -66,26 +67,48 @@ impl<'a> Changes<'a> {
                 .map(|(topic, index, epoch)| format!("{topic}-{index} (epoch {epoch})"));
             let (count, partitions) = (all.len(), telemetry::first_few(named));
             match change {
-                Change::Damaged(node) => warn!(node, why, count, partitions, "replica is damaged"),
-                Change::Offline(node) => warn!(node, why, count, partitions, "replica is offline"),
-                Change::Online(node) => info!(node, why, count, partitions, "replica is online"),
+                Change::Damaged(node) => {
+                    warn!(node = node.0, why, count, partitions, "replica is damaged");
+                }
+                Change::Offline(node) => {
+                    warn!(node = node.0, why, count, partitions, "replica is offline");
+                }
+                Change::Online(node) => {
+                    info!(node = node.0, why, count, partitions, "replica is online");
+                }
                 Change::LeftIsr(node) => {
-                    info!(node, why, count, partitions, "replica left the ISR");
+                    info!(
+                        node = node.0,
+                        why, count, partitions, "replica left the ISR"
+                    );
                 }
                 Change::JoinedIsr(node) => {
-                    info!(node, why, count, partitions, "replica joined the ISR");
+                    info!(
+                        node = node.0,
+                        why, count, partitions, "replica joined the ISR"
+                    );
                 }
                 Change::Replicas { from, to } => {
                     info!(?from, ?to, why, count, partitions, "replicas changed");
                 }
-                Change::Leader { from, to: ..0 } => {
+                Change::Leader {
+                    from,
+                    to: NodeId::NONE,
+                } => {
                     warn!(
-                        from,
+                        from = from.0,
                         why, count, partitions, "no leader: no replica in sync is available"
                     );
                 }
                 Change::Leader { from, to } => {
-                    info!(from, to, why, count, partitions, "leader changed");
+                    info!(
+                        from = from.0,
+                        to = to.0,
+                        why,
+                        count,
+                        partitions,
+                        "leader changed"
+                    );
                 }
             }
         }
@@ -107,8 +130,8 @@ impl Change {
 
 fn differences(before: &PartitionState, after: &PartitionState) -> Vec<Change> {
     // A replica that a move removes has no lines of its own.
-    let only_in = |these: &[i32], others: &[i32]| {
-        let is_listed = |node: &i32| !others.contains(node) && after.replicas.contains(node);
+    let only_in = |these: &[NodeId], others: &[NodeId]| {
+        let is_listed = |node: &NodeId| !others.contains(node) && after.replicas.contains(node);
         these.iter().copied().filter(is_listed).collect::<Vec<_>>()
     };
     let mut changes = Vec::new();
@@ -149,7 +172,12 @@ mod tests {
     #[test]
     fn the_loss_of_a_node_has_a_line_for_each_kind_of_change() {
         let mut image = Image::of_three_nodes(&[]);
-        let kinds = [vec![1, 2, 3], vec![1, 3, 2], vec![2, 3, 1], vec![1]];
+        let kinds = [
+            vec![NodeId(1), NodeId(2), NodeId(3)],
+            vec![NodeId(1), NodeId(3), NodeId(2)],
+            vec![NodeId(2), NodeId(3), NodeId(1)],
+            vec![NodeId(1)],
+        ];
         image.apply(Command::CreateTopic {
             level: peers::level::Level::FIRST,
             name: "orders".into(),
@@ -158,32 +186,47 @@ mod tests {
             configs: BTreeMap::new(),
         });
         let mut draft = Draft::new(&image, &[]);
-        draft.set_fenced(1, true);
-        draft.resign_leaderships(&BTreeSet::from([1]));
+        draft.set_fenced(NodeId(1), true);
+        draft.resign_leaderships(&BTreeSet::from([NodeId(1)]));
         let Changes(changes) = Changes::of(&image, &draft.finish());
         let counts: Vec<_> = changes.into_iter().map(|(c, all)| (c, all.len())).collect();
-        let leader = |to| (Change::Leader { from: 1, to }, 1_000);
+        let leader = |to| {
+            (
+                Change::Leader {
+                    from: NodeId(1),
+                    to,
+                },
+                1_000,
+            )
+        };
         assert_eq!(
             counts,
             [
-                (Change::LeftIsr(1), 3_000),
-                leader(-1),
-                leader(2),
-                leader(3)
+                (Change::LeftIsr(NodeId(1)), 3_000),
+                leader(NodeId::NONE),
+                leader(NodeId(2)),
+                leader(NodeId(3))
             ]
         );
     }
 
     #[test]
     fn the_end_of_a_move_is_not_a_replica_that_has_fallen_behind() {
-        let mut before = PartitionState::new(vec![1, 2]);
-        before.isr = vec![1];
-        let changes = differences(&before, &PartitionState::new(vec![2]));
-        let (from, to) = (vec![1, 2], vec![2]);
-        let leader = Change::Leader { from: 1, to: 2 };
+        let mut before = PartitionState::new(vec![NodeId(1), NodeId(2)]);
+        before.isr = vec![NodeId(1)];
+        let changes = differences(&before, &PartitionState::new(vec![NodeId(2)]));
+        let (from, to) = (vec![NodeId(1), NodeId(2)], vec![NodeId(2)]);
+        let leader = Change::Leader {
+            from: NodeId(1),
+            to: NodeId(2),
+        };
         assert_eq!(
             changes,
-            [Change::JoinedIsr(2), Change::Replicas { from, to }, leader]
+            [
+                Change::JoinedIsr(NodeId(2)),
+                Change::Replicas { from, to },
+                leader
+            ]
         );
     }
 }

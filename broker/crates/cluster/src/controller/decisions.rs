@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use common::units::TopicId;
+use common::units::{NodeId, TopicId};
 use metadata::{Broker, ClusterChange, Image, Member, PartitionChange, PartitionState, Topic};
 use peers::level::Level;
 use replication::{
@@ -23,14 +23,14 @@ pub(crate) struct Draft<'a> {
     image: &'a Image,
     nodes: Nodes,
     /// Nodes that lead only if no other can.
-    last_choice: &'a [i32],
-    brokers: BTreeMap<i32, Broker>,
+    last_choice: &'a [NodeId],
+    brokers: BTreeMap<NodeId, Broker>,
     partitions: BTreeMap<PartitionId, PartitionChange>,
-    removed: Vec<i32>,
+    removed: Vec<NodeId>,
 }
 
 impl<'a> Draft<'a> {
-    pub(crate) fn new(image: &'a Image, last_choice: &'a [i32]) -> Self {
+    pub(crate) fn new(image: &'a Image, last_choice: &'a [NodeId]) -> Self {
         Self {
             image,
             nodes: image.nodes(),
@@ -58,7 +58,7 @@ impl<'a> Draft<'a> {
     }
 
     /// Changes a broker. Its partitions are not changed yet.
-    pub(super) fn set_broker(&mut self, id: i32, broker: Broker) {
+    pub(super) fn set_broker(&mut self, id: NodeId, broker: Broker) {
         if let Some(member) = &broker.member {
             let node = self.nodes.entry(id).or_insert_with(|| NEW_NODE.clone());
             node.start = member.start;
@@ -69,17 +69,17 @@ impl<'a> Draft<'a> {
     }
 
     /// Fences a node, or lets it take part again. Returns false if it is not a member of the cluster.
-    pub(crate) fn set_fenced(&mut self, id: i32, fenced: bool) -> bool {
+    pub(crate) fn set_fenced(&mut self, id: NodeId, fenced: bool) -> bool {
         self.change_member(id, |member| member.fenced = fenced)
     }
 
     /// Notes whether other nodes lead the partitions of a node until it starts again.
-    pub(super) fn set_drained(&mut self, id: i32, drained: bool) -> bool {
+    pub(super) fn set_drained(&mut self, id: NodeId, drained: bool) -> bool {
         self.change_member(id, |member| member.drained = drained)
     }
 
     /// Removes a node from the cluster.
-    pub(super) fn remove_broker(&mut self, id: i32) {
+    pub(super) fn remove_broker(&mut self, id: NodeId) {
         let all = self.nodes.keys().copied().collect();
         self.each_with(&all, |_, partition, _, _| {
             lacking_ids::remove_node(partition, id);
@@ -87,7 +87,7 @@ impl<'a> Draft<'a> {
         self.removed.push(id);
     }
 
-    fn change_member(&mut self, id: i32, change: impl FnOnce(&mut Member)) -> bool {
+    fn change_member(&mut self, id: NodeId, change: impl FnOnce(&mut Member)) -> bool {
         let broker = self
             .brokers
             .get(&id)
@@ -104,7 +104,7 @@ impl<'a> Draft<'a> {
     }
 
     /// Takes nodes out of their leaderships, and out of each ISR that stays large enough.
-    pub(crate) fn resign_leaderships(&mut self, nodes: &BTreeSet<i32>) {
+    pub(crate) fn resign_leaderships(&mut self, nodes: &BTreeSet<NodeId>) {
         self.each_with(nodes, |_, partition, all, last_choice| {
             for node in nodes {
                 election::fence(partition, all, *node, last_choice);
@@ -113,7 +113,7 @@ impl<'a> Draft<'a> {
     }
 
     /// Takes a node out of the ISR of partitions whose log may lack committed records; of all its partitions if `damaged` is `None`.
-    pub(super) fn leave_isr(&mut self, node: i32, damaged: Option<&BTreeSet<PartitionId>>) {
+    pub(super) fn leave_isr(&mut self, node: NodeId, damaged: Option<&BTreeSet<PartitionId>>) {
         self.each_with(
             &BTreeSet::from([node]),
             |id, partition, all, last_choice| {
@@ -126,7 +126,7 @@ impl<'a> Draft<'a> {
 
     /// Takes a node that has started out of its leaderships, and marks it as unproven. It stays in each ISR: the leader may be gone, too, and a
     /// live one removes it.
-    pub(super) fn restart(&mut self, node: i32) {
+    pub(super) fn restart(&mut self, node: NodeId) {
         let has_marks = self.image.level >= Level::REPAIRS;
         self.each_with(&BTreeSet::from([node]), |_, partition, _, _| {
             if has_marks {
@@ -139,7 +139,7 @@ impl<'a> Draft<'a> {
     /// may lack unsynced records, and a start has cut a damaged batch off those that are `cut_short`.
     pub(super) fn distrust(
         &mut self,
-        node: i32,
+        node: NodeId,
         maybe_shorter: &BTreeSet<PartitionId>,
         cut_short: &BTreeSet<PartitionId>,
     ) {
@@ -156,14 +156,14 @@ impl<'a> Draft<'a> {
     }
 
     /// Notes that a replica is damaged, or has replaced its log.
-    pub(super) fn report_damage(&mut self, id: PartitionId, node: i32, report: repair::Report) {
+    pub(super) fn report_damage(&mut self, id: PartitionId, node: NodeId, report: repair::Report) {
         self.one(id, |partition, _, _| {
             repair::apply_report(partition, node, report);
         });
     }
 
     /// Elects leaders for partitions without one, since a node has returned.
-    pub(super) fn elect_for(&mut self, node: i32) {
+    pub(super) fn elect_for(&mut self, node: NodeId) {
         self.each_with(&BTreeSet::from([node]), |_, _, _, _| {});
     }
 
@@ -184,7 +184,7 @@ impl<'a> Draft<'a> {
     }
 
     /// Moves a partition to other brokers, or back to those before.
-    pub(super) fn reassign(&mut self, id: PartitionId, to: Option<&[i32]>) {
+    pub(super) fn reassign(&mut self, id: PartitionId, to: Option<&[NodeId]>) {
         self.one(id, |partition, nodes, last_choice| {
             match to {
                 Some(to) => isr_change::reassign(partition, to),
@@ -204,7 +204,7 @@ impl<'a> Draft<'a> {
     }
 
     /// Lets other nodes lead the partitions of `nodes`, which are the last choice, if they can.
-    pub(super) fn move_leaders_away(&mut self, nodes: &BTreeSet<i32>) {
+    pub(super) fn move_leaders_away(&mut self, nodes: &BTreeSet<NodeId>) {
         self.each_with(nodes, |_, partition, all, last_choice| {
             if partition.leader.is_some_and(|node| nodes.contains(&node)) {
                 election::improve_leader(partition, all, last_choice);
@@ -213,7 +213,7 @@ impl<'a> Draft<'a> {
     }
 
     /// Makes another replica the leader, if it can lead. Returns whether it leads.
-    pub(super) fn hand_over(&mut self, id: PartitionId, epoch: i32, target: i32) -> bool {
+    pub(super) fn hand_over(&mut self, id: PartitionId, epoch: i32, target: NodeId) -> bool {
         let mut leads = false;
         self.one(id, |partition, nodes, _| {
             leads =
@@ -249,7 +249,7 @@ impl<'a> Draft<'a> {
     }
 
     /// Notes whether the log of a live node cannot continue.
-    pub(super) fn set_offline(&mut self, id: PartitionId, node: i32, offline: bool) {
+    pub(super) fn set_offline(&mut self, id: PartitionId, node: NodeId, offline: bool) {
         self.one(id, |partition, nodes, last_choice| {
             election::set_offline(partition, nodes, node, offline, last_choice);
         });
@@ -258,7 +258,7 @@ impl<'a> Draft<'a> {
     /// Notes which replicas of a node lack message ids, and which do not any more.
     pub(crate) fn set_lacking_ids(
         &mut self,
-        node: i32,
+        node: NodeId,
         lacking: &[(PartitionId, i64)],
         expired: &[(PartitionId, i64)],
     ) {
@@ -275,7 +275,7 @@ impl<'a> Draft<'a> {
     }
 
     /// Notes that replicas of a node have copied the message ids of their leaders, in these partition epochs.
-    pub(super) fn note_copied_ids(&mut self, node: i32, partitions: &[(PartitionId, i32)]) {
+    pub(super) fn note_copied_ids(&mut self, node: NodeId, partitions: &[(PartitionId, i32)]) {
         for (id, epoch) in partitions {
             self.one(*id, |partition, _, _| {
                 lacking_ids::note_copy(partition, node, *epoch);
@@ -286,8 +286,8 @@ impl<'a> Draft<'a> {
     /// Applies a rule to each partition of which one of `nodes` has a replica.
     fn each_with(
         &mut self,
-        nodes: &BTreeSet<i32>,
-        rule: impl Fn(PartitionId, &mut ConfiguredPartition, &Nodes, &[i32]),
+        nodes: &BTreeSet<NodeId>,
+        rule: impl Fn(PartitionId, &mut ConfiguredPartition, &Nodes, &[NodeId]),
     ) {
         let image = self.image;
         for topic in image.topics.values() {
@@ -305,7 +305,7 @@ impl<'a> Draft<'a> {
     fn one(
         &mut self,
         id: PartitionId,
-        rule: impl FnOnce(&mut ConfiguredPartition, &Nodes, &[i32]),
+        rule: impl FnOnce(&mut ConfiguredPartition, &Nodes, &[NodeId]),
     ) {
         let image = self.image;
         let topic = image.topic_by_id(id.0);
@@ -322,7 +322,7 @@ impl<'a> Draft<'a> {
         topic: &Topic,
         id: PartitionId,
         stored: &PartitionState,
-        rule: impl FnOnce(&mut ConfiguredPartition, &Nodes, &[i32]),
+        rule: impl FnOnce(&mut ConfiguredPartition, &Nodes, &[NodeId]),
     ) {
         let drafted = self.partitions.get(&id).map(|change| &change.state);
         let before = drafted.unwrap_or(stored);
@@ -360,7 +360,16 @@ mod tests {
     /// Returns the metadata of three nodes and two topics, of which one has three replicas and one is on node 1 alone.
     fn image() -> Image {
         let mut image = Image::of_three_nodes(&[]);
-        for (id, assignments) in [(1, vec![vec![1, 2, 3], vec![2, 3, 1]]), (2, vec![vec![1]])] {
+        for (id, assignments) in [
+            (
+                1,
+                vec![
+                    vec![NodeId(1), NodeId(2), NodeId(3)],
+                    vec![NodeId(2), NodeId(3), NodeId(1)],
+                ],
+            ),
+            (2, vec![vec![NodeId(1)]]),
+        ] {
             image.apply(Command::CreateTopic {
                 level: Level::FIRST,
                 name: format!("t{id}"),
@@ -372,12 +381,12 @@ mod tests {
         image
     }
 
-    fn leaders(image: &Image) -> Vec<i32> {
+    fn leaders(image: &Image) -> Vec<NodeId> {
         let partitions = image.topics.values().flat_map(|t| &t.partitions);
         partitions.map(PartitionState::leader_id).collect()
     }
 
-    fn fence(image: &mut Image, node: i32, fenced: bool) {
+    fn fence(image: &mut Image, node: NodeId, fenced: bool) {
         let unchanged = image.clone();
         let mut draft = Draft::new(&unchanged, &[]);
         draft.set_fenced(node, fenced);
@@ -392,12 +401,12 @@ mod tests {
     #[test]
     fn a_fenced_node_leads_nothing_until_it_returns() {
         let mut image = image();
-        fence(&mut image, 1, true);
-        assert_eq!(leaders(&image), [2, 2, -1]);
-        assert_eq!(image.topics["t1"].partitions[0].isr, [2, 3]);
-        assert_eq!(image.topics["t2"].partitions[0].isr, [1]);
-        fence(&mut image, 1, false);
-        assert_eq!(leaders(&image), [2, 2, 1]);
+        fence(&mut image, NodeId(1), true);
+        assert_eq!(leaders(&image), [NodeId(2), NodeId(2), NodeId::NONE]);
+        assert_eq!(image.topics["t1"].partitions[0].isr, [NodeId(2), NodeId(3)]);
+        assert_eq!(image.topics["t2"].partitions[0].isr, [NodeId(1)]);
+        fence(&mut image, NodeId(1), false);
+        assert_eq!(leaders(&image), [NodeId(2), NodeId(2), NodeId(1)]);
     }
 
     #[test]
@@ -405,12 +414,12 @@ mod tests {
         let (mut image, id) = (image(), (TopicId::from_u128(2), 0));
         let allowed = [(settings::UNCLEAN_ELECTIONS.into(), "true".into())];
         image.broker_configs.insert(String::new(), allowed.into());
-        fence(&mut image, 1, true);
+        fence(&mut image, NodeId(1), true);
         let mut draft = Draft::new(&image, &[]);
-        draft.reassign(id, Some(&[3]));
+        draft.reassign(id, Some(&[NodeId(3)]));
         image.apply(Command::ChangeCluster(draft.finish()));
         let logs = [(1, 200), (3, 0)].map(|(node, log_end)| CandidateLog {
-            node,
+            node: NodeId(node),
             last_epoch: 0,
             log_end,
             ..CandidateLog::default()
@@ -422,8 +431,8 @@ mod tests {
     fn a_change_touches_only_partitions_of_the_node() {
         let image = image();
         let mut draft = Draft::new(&image, &[]);
-        draft.set_fenced(3, true);
-        draft.resign_leaderships(&BTreeSet::from([3]));
+        draft.set_fenced(NodeId(3), true);
+        draft.resign_leaderships(&BTreeSet::from([NodeId(3)]));
         let change = draft.finish();
         assert_eq!(change.brokers.len(), 1);
         assert_eq!(change.partitions.len(), 2);
@@ -435,10 +444,13 @@ mod tests {
         let id = (TopicId::from_u128(1), 1);
         let unchanged = image.clone();
         let mut draft = Draft::new(&unchanged, &[]);
-        draft.leave_isr(2, Some(&BTreeSet::from([id])));
+        draft.leave_isr(NodeId(2), Some(&BTreeSet::from([id])));
         image.apply(Command::ChangeCluster(draft.finish()));
-        assert_eq!(image.topics["t1"].partitions[0].isr, [1, 2, 3]);
-        assert_eq!(image.topics["t1"].partitions[1].isr, [3, 1]);
-        assert_eq!(leaders(&image), [1, 3, 1]);
+        assert_eq!(
+            image.topics["t1"].partitions[0].isr,
+            [NodeId(1), NodeId(2), NodeId(3)]
+        );
+        assert_eq!(image.topics["t1"].partitions[1].isr, [NodeId(3), NodeId(1)]);
+        assert_eq!(leaders(&image), [NodeId(1), NodeId(3), NodeId(1)]);
     }
 }

@@ -9,6 +9,7 @@ use std::{
     time::Duration,
 };
 
+use common::units::NodeId;
 use futures::future::join_all;
 use metadata::{ClusterChange, Image, PartitionChange, PartitionState};
 use peers::{Kind, json, level::Level};
@@ -68,7 +69,7 @@ impl Controller {
                     };
                     if postponed > 0 {
                         info!(
-                            node,
+                            node = node.0,
                             partitions = postponed,
                             "a leader stays until its records are committed"
                         );
@@ -81,7 +82,7 @@ impl Controller {
                 Err(why) => why,
             };
             warn!(
-                node,
+                node = node.0,
                 why, "a leader is replaced before it has finished its appends"
             );
         }
@@ -90,7 +91,7 @@ impl Controller {
     async fn drain(
         &self,
         image: &Image,
-        node: i32,
+        node: NodeId,
         epochs: Vec<LeaderEpochOf>,
     ) -> Result<Vec<LeaderEpochOf>, String> {
         if let Some(replicas) = self.replicas.get().filter(|own| own.node() == node) {
@@ -134,8 +135,8 @@ fn postpone(image: &Image, change: &mut ClusterChange, unfinished: &[LeaderEpoch
 }
 
 /// Returns the leader epochs that a change ends, by their leaders. Leaves out leaders that are fenced, or that the change fences.
-fn ending_epochs(image: &Image, change: &ClusterChange) -> BTreeMap<i32, Vec<LeaderEpochOf>> {
-    let is_fenced = |node: i32| {
+fn ending_epochs(image: &Image, change: &ClusterChange) -> BTreeMap<NodeId, Vec<LeaderEpochOf>> {
+    let is_fenced = |node: NodeId| {
         let member = change.brokers.get(&node).and_then(|b| b.member.as_ref());
         !image.is_live(node) || member.is_some_and(|member| member.fenced)
     };
@@ -169,7 +170,11 @@ mod tests {
             level: Level::FIRST,
             name: "t".into(),
             topic_id: TopicId::from_u128(1),
-            assignments: vec![vec![1, 2, 3], vec![2, 3, 1], vec![3, 1, 2]],
+            assignments: vec![
+                vec![NodeId(1), NodeId(2), NodeId(3)],
+                vec![NodeId(2), NodeId(3), NodeId(1)],
+                vec![NodeId(3), NodeId(1), NodeId(2)],
+            ],
             configs: BTreeMap::new(),
         });
         image
@@ -179,9 +184,9 @@ mod tests {
     fn a_leader_with_uncommitted_records_stays_unless_its_replica_leaves() {
         let (image, topic) = (image(), TopicId::from_u128(1));
         let mut draft = Draft::new(&image, &[]);
-        draft.hand_over((topic, 0), 0, 2);
-        draft.hand_over((topic, 1), 0, 3);
-        draft.reassign((topic, 2), Some(&[1, 2]));
+        draft.hand_over((topic, 0), 0, NodeId(2));
+        draft.hand_over((topic, 1), 0, NodeId(3));
+        draft.reassign((topic, 2), Some(&[NodeId(1), NodeId(2)]));
         let mut change = draft.finish();
         let unfinished = [0, 2].map(|partition| LeaderEpochOf {
             topic,
@@ -219,16 +224,16 @@ mod tests {
     #[test]
     fn only_leaders_that_stay_alive_are_asked() {
         let image = image();
-        let mut draft = Draft::new(&image, &[1]);
-        draft.move_leaders_away(&BTreeSet::from([1]));
-        draft.set_fenced(3, true);
-        draft.resign_leaderships(&BTreeSet::from([3]));
+        let mut draft = Draft::new(&image, &[NodeId(1)]);
+        draft.move_leaders_away(&BTreeSet::from([NodeId(1)]));
+        draft.set_fenced(NodeId(3), true);
+        draft.resign_leaderships(&BTreeSet::from([NodeId(3)]));
         let drained = LeaderEpochOf {
             topic: TopicId::from_u128(1),
             partition: 0,
             epoch: 0,
         };
         let ending = ending_epochs(&image, &draft.finish());
-        assert_eq!(ending, BTreeMap::from([(1, vec![drained])]));
+        assert_eq!(ending, BTreeMap::from([(NodeId(1), vec![drained])]));
     }
 }

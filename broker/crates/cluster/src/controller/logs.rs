@@ -1,5 +1,6 @@
 //! The controller's decisions from what nodes report about their logs: which one leads after restarts, and which ones are copied again.
 
+use common::units::NodeId;
 use metadata::Image;
 use replication::{comparison::Outcome, repair::Report};
 use tokio::time::Instant;
@@ -45,14 +46,14 @@ impl Controller {
                 Outcome::NotCompared => warn!(
                     topic,
                     partition,
-                    node,
+                    node = node.0,
                     log_end,
                     "a replica leads without a comparison, because no other replica in sync has returned"
                 ),
                 Outcome::Unclean => warn!(
                     topic,
                     partition,
-                    node,
+                    node = node.0,
                     log_end,
                     "a replica leads that was not in sync; records that only the lost replicas had are gone, held ones included"
                 ),
@@ -70,7 +71,7 @@ impl Controller {
     /// Notes which replicas of a node are damaged, and which have replaced their logs.
     pub(super) async fn note_damage(
         &self,
-        node: i32,
+        node: NodeId,
         reports: &[(PartitionId, Report)],
     ) -> ControlResponse {
         let note = |draft: &mut Draft<'_>| {

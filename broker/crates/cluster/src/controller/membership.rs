@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use common::units::NodeId;
 use metadata::{Image, MetadataError, NO_MAJORITY, RaftNode};
 use tracing::{info, warn};
 
@@ -10,7 +11,7 @@ use crate::{control::ControlResponse, join::admission};
 
 impl Controller {
     /// Adds a node with an empty data folder to the cluster. Returns the id of its metadata log, or why it may not join.
-    pub(crate) async fn admit(&self, node: i32, address: &str) -> Result<u64, String> {
+    pub(crate) async fn admit(&self, node: NodeId, address: &str) -> Result<u64, String> {
         if self.metadata.catch_up().await.is_err() {
             return Err(NO_MAJORITY.into());
         }
@@ -32,7 +33,7 @@ impl Controller {
     }
 
     /// Removes a node that is stopped and has no replicas from the cluster.
-    pub(super) async fn remove(&self, node: i32) -> ControlResponse {
+    pub(super) async fn remove(&self, node: NodeId) -> ControlResponse {
         let live = live_logs(&self.metadata.image());
         if live.contains_key(&node) {
             return ControlResponse::NotAgreed(format!("node {node} is alive"));
@@ -60,7 +61,7 @@ impl Controller {
                 draft.remove_broker(node);
             }
         };
-        info!(node, "a node is removed from the cluster");
+        info!(node = node.0, "a node is removed from the cluster");
         let why = format!("an operator has removed node {node}");
         self.decide_from(Cause::Event(&why), remove).await.into()
     }
@@ -87,13 +88,13 @@ impl Controller {
     }
 }
 
-fn has_replica(image: &Image, node: i32) -> bool {
+fn has_replica(image: &Image, node: NodeId) -> bool {
     let mut partitions = image.topics.values().flat_map(|topic| &topic.partitions);
     partitions.any(|partition| partition.replicas.contains(&node))
 }
 
 /// Returns the nodes that are alive, each with the id of its metadata log.
-fn live_logs(image: &Image) -> BTreeMap<i32, u64> {
+fn live_logs(image: &Image) -> BTreeMap<NodeId, u64> {
     let live = image.live_brokers();
     live.filter_map(|(id, broker)| Some((id, broker.member.as_ref()?.raft_id)))
         .collect()

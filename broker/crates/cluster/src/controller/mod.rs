@@ -21,6 +21,7 @@ use std::{
     time::Duration,
 };
 
+use common::units::NodeId;
 use futures::future::BoxFuture;
 use metadata::{ClusterChange, Command, Image, Metadata, MetadataError};
 use parking_lot::Mutex;
@@ -67,7 +68,7 @@ pub(super) struct Controller {
     liveness: Arc<Mutex<Liveness>>,
     /// The partitions of this node, as soon as they are open.
     replicas: Arc<OnceLock<Arc<ReplicaManager>>>,
-    last_choice: Mutex<BTreeSet<i32>>,
+    last_choice: Mutex<BTreeSet<NodeId>>,
     candidates: Mutex<Candidates>,
     postponed: Mutex<Postponed>,
     /// Held while the nodes of the metadata log change. Only one change can be under way.
@@ -105,7 +106,7 @@ impl Controller {
     }
 
     /// Notes a heartbeat of a node. `leads_last` means that it leads only if no other can.
-    pub(super) fn on_heartbeat(&self, node: i32, broker_epoch: i64, leads_last: bool) {
+    pub(super) fn on_heartbeat(&self, node: NodeId, broker_epoch: i64, leads_last: bool) {
         let now = self.now_ms();
         self.fencing.lock().on_heartbeat(node, broker_epoch, now);
         let mut last_choice = self.last_choice.lock();
@@ -217,7 +218,7 @@ impl Controller {
     }
 
     /// Lets other nodes lead the partitions of a node, or lets it lead them again.
-    async fn set_drained(&self, node: i32, drained: bool) -> Result<(u64, ()), ControlResponse> {
+    async fn set_drained(&self, node: NodeId, drained: bool) -> Result<(u64, ()), ControlResponse> {
         let why = format!(
             "an operator has {} node {node}",
             if drained { "drained" } else { "resumed" }
@@ -236,7 +237,12 @@ impl Controller {
     }
 
     /// Fences a node when enough others have noticed that it refuses connections.
-    async fn note_refusal(&self, node: i32, broker_epoch: i64, noticed_by: i32) -> ControlResponse {
+    async fn note_refusal(
+        &self,
+        node: NodeId,
+        broker_epoch: i64,
+        noticed_by: NodeId,
+    ) -> ControlResponse {
         let is_dead = self.fencing.lock().refused(node, broker_epoch, noticed_by);
         if is_dead {
             return self
@@ -248,22 +254,25 @@ impl Controller {
     }
 
     /// Fences nodes, and elects leaders in their place.
-    async fn fence(&self, nodes: BTreeSet<i32>, why: &str) -> ControlResponse {
+    async fn fence(&self, nodes: BTreeSet<NodeId>, why: &str) -> ControlResponse {
         let fence = |draft: &mut Draft<'_>| {
-            let live = |node: &i32| draft.nodes().get(node).is_some_and(|n| !n.fenced);
-            let fenced: BTreeSet<i32> = nodes.iter().copied().filter(live).collect();
+            let live = |node: &NodeId| draft.nodes().get(node).is_some_and(|n| !n.fenced);
+            let fenced: BTreeSet<NodeId> = nodes.iter().copied().filter(live).collect();
             for node in &fenced {
                 draft.set_fenced(*node, true);
             }
             draft.resign_leaderships(&fenced);
             fenced
         };
-        let named = telemetry::first_few(nodes.iter().map(i32::to_string));
+        let named = telemetry::first_few(nodes.iter().map(NodeId::to_string));
         let event = format!("node {named} is lost: {why}");
         match self.decide(Cause::Event(&event), fence).await {
             Ok((version, fenced)) => {
                 for node in fenced {
-                    warn!(node, why, "a node is lost; other nodes lead its partitions");
+                    warn!(
+                        node = node.0,
+                        why, "a node is lost; other nodes lead its partitions"
+                    );
                 }
                 ControlResponse::Done { version }
             }
@@ -296,7 +305,7 @@ impl Controller {
             *deciding = Some(term);
         }
         let image = self.metadata.image();
-        let last_choice: Vec<i32> = self.last_choices(&image).into_iter().collect();
+        let last_choice: Vec<NodeId> = self.last_choices(&image).into_iter().collect();
         let mut draft = Draft::new(&image, &last_choice);
         let result = decide(&mut draft, &image);
         let mut change = draft.finish();
@@ -315,7 +324,7 @@ impl Controller {
     }
 
     /// Returns the nodes that lead only if no other can: they say so in their heartbeats, or are drained.
-    fn last_choices(&self, image: &Image) -> BTreeSet<i32> {
+    fn last_choices(&self, image: &Image) -> BTreeSet<NodeId> {
         let mut nodes = self.last_choice.lock().clone();
         nodes.extend(image.drained_nodes());
         nodes

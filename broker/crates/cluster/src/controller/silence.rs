@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
+use common::units::NodeId;
 use metadata::Image;
 use tokio::time::Instant;
 
@@ -11,7 +12,7 @@ use super::Controller;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
     /// It fences these nodes.
-    Fence(BTreeSet<i32>),
+    Fence(BTreeSet<NodeId>),
     /// It fences nobody, because most voters have been quiet for a while.
     Wait,
     /// It lets another node be the controller.
@@ -20,7 +21,11 @@ pub(super) enum Verdict {
 
 /// Decides from the nodes that are silent for the whole timeout, and those that are for half of it. The last heartbeats of two nodes do not arrive at
 /// the same time, so that one of them seems lost before the controller sees that both are.
-fn decide(voters: &BTreeSet<i32>, silent: BTreeSet<i32>, quiet: &BTreeSet<i32>) -> Verdict {
+fn decide(
+    voters: &BTreeSet<NodeId>,
+    silent: BTreeSet<NodeId>,
+    quiet: &BTreeSet<NodeId>,
+) -> Verdict {
     let leaves_majority = |gone| voters.difference(gone).count() * 2 > voters.len();
     if !leaves_majority(&silent) {
         Verdict::Resign
@@ -39,7 +44,7 @@ impl Controller {
     }
 
     /// Returns the other nodes whose link to this one has not worked for `time`, in one of the directions.
-    pub(super) fn silent(&self, image: &Image, time: Duration) -> BTreeSet<i32> {
+    pub(super) fn silent(&self, image: &Image, time: Duration) -> BTreeSet<NodeId> {
         let mut silent = self.liveness.lock().disconnected(time, Instant::now());
         let unheard = self.unheard(time);
         // A node that starts is fenced, and sends its first heartbeat when its partitions are open.
@@ -52,7 +57,7 @@ impl Controller {
     }
 
     /// Returns the nodes of which no heartbeat has arrived for `time`.
-    pub(crate) fn unheard(&self, time: Duration) -> Vec<i32> {
+    pub(crate) fn unheard(&self, time: Duration) -> Vec<NodeId> {
         let time = i64::try_from(time.as_millis()).unwrap_or(i64::MAX);
         self.fencing.lock().silent(self.now_ms(), time)
     }
@@ -64,14 +69,30 @@ mod tests {
 
     #[test]
     fn a_controller_that_hears_nobody_fences_nobody() {
-        let decide = |silent: &[i32], quiet: &[i32]| {
-            let set = |nodes: &[i32]| nodes.iter().copied().collect();
-            decide(&[1, 2, 3].into(), set(silent), &set(quiet))
+        let decide = |silent: &[NodeId], quiet: &[NodeId]| {
+            let set = |nodes: &[NodeId]| nodes.iter().copied().collect();
+            decide(
+                &[NodeId(1), NodeId(2), NodeId(3)].into(),
+                set(silent),
+                &set(quiet),
+            )
         };
-        assert_eq!(decide(&[2], &[2]), Verdict::Fence([2].into()));
-        assert_eq!(decide(&[2], &[2, 3]), Verdict::Wait);
-        assert_eq!(decide(&[2, 3], &[2, 3]), Verdict::Resign);
-        let with_learners = decide(&[2, 4, 5], &[2, 4, 5]);
-        assert_eq!(with_learners, Verdict::Fence([2, 4, 5].into()));
+        assert_eq!(
+            decide(&[NodeId(2)], &[NodeId(2)]),
+            Verdict::Fence([NodeId(2)].into())
+        );
+        assert_eq!(decide(&[NodeId(2)], &[NodeId(2), NodeId(3)]), Verdict::Wait);
+        assert_eq!(
+            decide(&[NodeId(2), NodeId(3)], &[NodeId(2), NodeId(3)]),
+            Verdict::Resign
+        );
+        let with_learners = decide(
+            &[NodeId(2), NodeId(4), NodeId(5)],
+            &[NodeId(2), NodeId(4), NodeId(5)],
+        );
+        assert_eq!(
+            with_learners,
+            Verdict::Fence([NodeId(2), NodeId(4), NodeId(5)].into())
+        );
     }
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use common::units::NodeId;
 use metadata::{Broker, Image, Member};
 use replication::registration;
 use tokio::time::{Instant, timeout};
@@ -66,7 +67,7 @@ impl Controller {
         match self.decide_from(Cause::Event(&why), register).await {
             Ok((version, Ok(broker_epoch))) => {
                 self.on_heartbeat(id, broker_epoch, false);
-                info!(node = id, "a node has registered");
+                info!(node = id.0, "a node has registered");
                 ControlResponse::Done { version }
             }
             Ok((_, Err(response))) | Err(response) => response,
@@ -76,7 +77,7 @@ impl Controller {
     /// Lets a node lead that is ready. Before, it leaves the ISR of partitions whose log may lack records.
     pub(super) async fn unfence(
         &self,
-        node: i32,
+        node: NodeId,
         broker_epoch: i64,
         lost: &BTreeSet<PartitionId>,
         maybe_shorter: &BTreeSet<PartitionId>,
@@ -109,7 +110,7 @@ impl Controller {
         };
         let decided = self.decide_from(Cause::Event(&why), ready).await;
         if let Ok((_, Some(true))) = decided {
-            info!(node, "a node is ready, and can lead");
+            info!(node = node.0, "a node is ready, and can lead");
         }
         if decided.is_ok() {
             // Nodes that report to be ready must survive the loss of this one. If this takes too long, `run` completes it.

@@ -1,5 +1,6 @@
 //! Raises the level of the cluster: when it is formed, and when an operator finishes an upgrade.
 
+use common::units::NodeId;
 use metadata::Image;
 use peers::{Levels, level::Level};
 use settings::SettingValues;
@@ -68,7 +69,7 @@ impl Controller {
 /// Returns whether a node has started since the check. One that has gone back to an `earlier` release shows in its handshake before it registers.
 ///
 /// A node that has joined and never registered does not count: it has no replica and no vote, and is refused later if its release is too early.
-fn has_restarted(checked: &Image, now: &Image, earlier: &[i32]) -> bool {
+fn has_restarted(checked: &Image, now: &Image, earlier: &[NodeId]) -> bool {
     registered(checked) != registered(now)
         || earlier.iter().any(|node| now.brokers.contains_key(node))
 }
@@ -81,14 +82,16 @@ mod tests {
     fn a_check_is_outdated_after_any_start_of_a_registered_node() {
         let checked = Image::of_three_nodes(&[]);
         assert!(!has_restarted(&checked, &checked, &[]));
-        assert!(has_restarted(&checked, &checked, &[2]));
-        assert!(!has_restarted(&checked, &checked, &[4]));
+        assert!(has_restarted(&checked, &checked, &[NodeId(2)]));
+        assert!(!has_restarted(&checked, &checked, &[NodeId(4)]));
         let mut now = checked.clone();
-        let broker = now.brokers.get_mut(&2).unwrap();
+        let broker = now.brokers.get_mut(&NodeId(2)).unwrap();
         broker.member.as_mut().unwrap().broker_epoch = 9;
         assert!(has_restarted(&checked, &now, &[]));
         let mut grown = checked.clone();
-        grown.brokers.insert(4, checked.brokers[&1].clone());
+        grown
+            .brokers
+            .insert(NodeId(4), checked.brokers[&NodeId(1)].clone());
         assert!(has_restarted(&checked, &grown, &[]));
     }
 }

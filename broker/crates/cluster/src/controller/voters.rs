@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use common::units::NodeId;
 use metadata::Members;
 
 /// A change of the nodes that have a copy of the metadata log.
@@ -17,8 +18,12 @@ pub(super) struct MembersChange {
 ///
 /// Three nodes vote, and five as soon as there are five nodes. With two, one votes, because two would stop if either is lost. A node that has returned with an
 /// empty disk takes over the vote of its old log.
-pub(super) fn next_change(members: &Members, live: &BTreeMap<i32, u64>) -> Option<MembersChange> {
-    let is_replaced = |(log, node): &(&u64, &i32)| live.get(*node).is_some_and(|now| now != *log);
+pub(super) fn next_change(
+    members: &Members,
+    live: &BTreeMap<NodeId, u64>,
+) -> Option<MembersChange> {
+    let is_replaced =
+        |(log, node): &(&u64, &NodeId)| live.get(*node).is_some_and(|now| now != *log);
     let all = || members.voters.iter().chain(&members.learners);
     let removed: BTreeSet<u64> = all().filter(is_replaced).map(|(log, _)| *log).collect();
     let mut voters: BTreeSet<u64> = members.voters.keys().copied().collect();
@@ -51,8 +56,8 @@ pub(super) fn next_change(members: &Members, live: &BTreeMap<i32, u64>) -> Optio
 /// Returns the change after which a node has no copy of the metadata log. If the node votes, another one does so in its place.
 pub(super) fn without_node(
     members: &Members,
-    live: &BTreeMap<i32, u64>,
-    node: i32,
+    live: &BTreeMap<NodeId, u64>,
+    node: NodeId,
 ) -> Option<MembersChange> {
     let all = members.voters.iter().chain(&members.learners);
     let removed = all.filter(|(_, of)| **of == node).map(|(log, _)| *log);
@@ -73,14 +78,21 @@ mod tests {
 
     fn members(voters: &[(u64, i32)], learners: &[(u64, i32)]) -> Members {
         Members {
-            voters: voters.iter().copied().collect(),
-            learners: learners.iter().copied().collect(),
+            voters: voters
+                .iter()
+                .map(|(log, node)| (*log, NodeId(*node)))
+                .collect(),
+            learners: learners
+                .iter()
+                .map(|(log, node)| (*log, NodeId(*node)))
+                .collect(),
             is_changing: false,
         }
     }
 
     fn change(members: &Members, live: &[(i32, u64)]) -> Option<(Vec<u64>, Vec<u64>)> {
-        let change = next_change(members, &live.iter().copied().collect())?;
+        let live = live.iter().map(|(node, log)| (NodeId(*node), *log));
+        let change = next_change(members, &live.collect())?;
         let voters = change.voters.into_iter().collect();
         Some((voters, change.removed.into_iter().collect()))
     }
@@ -111,11 +123,11 @@ mod tests {
     #[test]
     fn another_node_votes_in_place_of_a_removed_one() {
         let members = members(&[(1, 1), (20, 2), (30, 3)], &[(40, 4)]);
-        let live = BTreeMap::from([(1, 1), (2, 20), (4, 40)]);
-        let change = without_node(&members, &live, 3).unwrap();
+        let live = BTreeMap::from([(NodeId(1), 1), (NodeId(2), 20), (NodeId(4), 40)]);
+        let change = without_node(&members, &live, NodeId(3)).unwrap();
         assert_eq!(change.voters, BTreeSet::from([1, 20, 40]));
         assert_eq!(change.removed, BTreeSet::from([30]));
-        assert_eq!(without_node(&members, &live, 7), None);
+        assert_eq!(without_node(&members, &live, NodeId(7)), None);
     }
 
     #[test]

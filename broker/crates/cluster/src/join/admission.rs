@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use common::units::NodeId;
 use metadata::{Image, Topic};
 use partition::{how_to_give_up, waits_for_replica};
 
@@ -11,7 +12,7 @@ use crate::controller::decisions::PartitionId;
 const NAMED_MAX: usize = 10;
 
 /// Returns why the node may not join yet.
-pub(crate) fn check(image: &Image, node: i32) -> Result<(), String> {
+pub(crate) fn check(image: &Image, node: NodeId) -> Result<(), String> {
     let known = image.brokers.get(&node).and_then(|b| b.member.as_ref());
     if let Some(alive) = known.filter(|member| !member.fenced) {
         return Err(format!(
@@ -25,7 +26,7 @@ pub(crate) fn check(image: &Image, node: i32) -> Result<(), String> {
 /// Returns why the node may not replace its data folder by an empty one: partitions wait for its replicas.
 ///
 /// The disk may only not be mounted. After the node has registered, its real folder would be refused as an old copy.
-pub(crate) fn check_replicas(image: &Image, node: i32) -> Result<(), String> {
+pub(crate) fn check_replicas(image: &Image, node: NodeId) -> Result<(), String> {
     let waits = |topic: &Topic| {
         let mut partitions = topic.partitions.iter();
         partitions.any(|partition| waits_for_replica(image, topic, partition, node))
@@ -51,7 +52,7 @@ pub(crate) fn check_replicas(image: &Image, node: i32) -> Result<(), String> {
 /// Returns those partitions of a node with lost folders that do not wait for its replica. Other replicas may have left the ISR since the node has looked.
 pub(crate) fn may_leave_isr(
     image: &Image,
-    node: i32,
+    node: NodeId,
     lost: &BTreeSet<PartitionId>,
 ) -> BTreeSet<PartitionId> {
     let may_leave = |id: &PartitionId| {
@@ -74,7 +75,7 @@ mod tests {
     const UNCLEAN: &str = "unclean.leader.election.enable";
 
     /// Returns the metadata of topics with these replicas, after nodes were lost in this order.
-    fn after_losing(lost: &[i32], names: &[&str], replicas: &[i32]) -> Image {
+    fn after_losing(lost: &[NodeId], names: &[&str], replicas: &[NodeId]) -> Image {
         let mut image = Image::of_three_nodes(&[]);
         for (id, name) in (1..).zip(names) {
             image.apply(Command::CreateTopic {
@@ -102,54 +103,64 @@ mod tests {
 
     #[test]
     fn a_node_joins_at_once_if_other_replicas_are_in_sync() {
-        for replicas in [&[2, 3][..], &[2, 3, 1], &[3]] {
-            let image = after_losing(&[2], &["t", CONSUMER_OFFSETS], replicas);
-            assert_eq!(check(&image, 2), Ok(()), "{replicas:?}");
+        for replicas in [
+            &[NodeId(2), NodeId(3)][..],
+            &[NodeId(2), NodeId(3), NodeId(1)],
+            &[NodeId(3)],
+        ] {
+            let image = after_losing(&[NodeId(2)], &["t", CONSUMER_OFFSETS], replicas);
+            assert_eq!(check(&image, NodeId(2)), Ok(()), "{replicas:?}");
         }
-        let alive = check(&after_losing(&[], &[], &[]), 2).unwrap_err();
+        let alive = check(&after_losing(&[], &[], &[]), NodeId(2)).unwrap_err();
         assert!(alive.contains("node 2 is alive"), "{alive}");
     }
 
     #[test]
     fn the_last_replica_in_sync_waits_until_its_records_are_given_up() {
         for name in ["t", CONSUMER_OFFSETS] {
-            for replicas in [&[2, 3][..], &[2]] {
-                let mut image = after_losing(&[3, 2], &[name], replicas);
-                let why = check(&image, 2).unwrap_err();
+            for replicas in [&[NodeId(2), NodeId(3)][..], &[NodeId(2)]] {
+                let mut image = after_losing(&[NodeId(3), NodeId(2)], &[name], replicas);
+                let why = check(&image, NodeId(2)).unwrap_err();
                 let advice = format!("topic alter {name} -c {UNCLEAN}=true");
                 assert!(why.contains(&advice), "{why}");
-                assert_eq!(check(&image, 3), Ok(()));
+                assert_eq!(check(&image, NodeId(3)), Ok(()));
                 allow_for_topic(&mut image, name);
-                assert_eq!(check(&image, 2), Ok(()));
+                assert_eq!(check(&image, NodeId(2)), Ok(()));
             }
         }
     }
 
     #[test]
     fn a_default_of_the_cluster_does_not_give_up_the_only_replica() {
-        for (replicas, may_join) in [(&[2, 3][..], true), (&[2], false)] {
-            let mut image = after_losing(&[3, 2], &["t"], replicas);
+        for (replicas, may_join) in [(&[NodeId(2), NodeId(3)][..], true), (&[NodeId(2)], false)] {
+            let mut image = after_losing(&[NodeId(3), NodeId(2)], &["t"], replicas);
             image.apply(Command::AlterBrokerConfig {
                 broker: String::new(),
                 changes: [(UNCLEAN.into(), Some("true".into()))].into(),
             });
-            assert_eq!(check(&image, 2).is_ok(), may_join, "{replicas:?}");
+            assert_eq!(check(&image, NodeId(2)).is_ok(), may_join, "{replicas:?}");
         }
     }
 
     #[test]
     fn the_last_replica_in_sync_stays_in_the_isr_without_its_folder() {
         let lost = BTreeSet::from([(TopicId::from_u128(1), 0)]);
-        let both_in_sync = after_losing(&[], &["t"], &[2, 3]);
-        assert_eq!(may_leave_isr(&both_in_sync, 2, &lost), lost);
-        let last = after_losing(&[3], &["t"], &[2, 3]);
-        assert_eq!(may_leave_isr(&last, 2, &lost), BTreeSet::new());
+        let both_in_sync = after_losing(&[], &["t"], &[NodeId(2), NodeId(3)]);
+        assert_eq!(may_leave_isr(&both_in_sync, NodeId(2), &lost), lost);
+        let last = after_losing(&[NodeId(3)], &["t"], &[NodeId(2), NodeId(3)]);
+        assert_eq!(may_leave_isr(&last, NodeId(2), &lost), BTreeSet::new());
     }
 
     #[test]
     fn a_refusal_names_the_first_topics() {
         let names: Vec<&str> = "a b c d e f g h i j k l".split(' ').collect();
-        let why = |count| check(&after_losing(&[2], &names[..count], &[2]), 2).unwrap_err();
+        let why = |count| {
+            check(
+                &after_losing(&[NodeId(2)], &names[..count], &[NodeId(2)]),
+                NodeId(2),
+            )
+            .unwrap_err()
+        };
         assert!(why(2).contains("of the topics a, b; "), "{}", why(2));
         assert!(why(12).contains("i, j and 2 more; "), "{}", why(12));
     }

@@ -9,6 +9,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use common::units::NodeId;
 use metadata::Image;
 use parking_lot::Mutex;
 use peers::{CallError, ClusterName, different_data, outdated_node};
@@ -21,14 +22,14 @@ use crate::layout::REPLICAS;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Status {
     /// The setting `node.id`.
-    pub(crate) node_id: i32,
+    pub(crate) node_id: NodeId,
     /// A random number of the process.
     pub(crate) process: u64,
     /// The cluster that the node belongs to, or whose data it has; `None` if it is empty.
     pub(crate) cluster: Option<ClusterName>,
     /// The last start of each node that this one knows.
     #[serde(default)]
-    pub(crate) registered: BTreeMap<i32, RegisteredStart>,
+    pub(crate) registered: BTreeMap<NodeId, RegisteredStart>,
     /// Why the node does not take part in a cluster yet; empty if it does.
     #[serde(default)]
     pub(crate) waits_for: String,
@@ -37,7 +38,7 @@ pub(crate) struct Status {
     pub(crate) address: Option<String>,
     /// The nodes that this one has seen among its seeds while it belonged to no cluster. Release 0.1 does not send them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) seen: Option<BTreeSet<i32>>,
+    pub(crate) seen: Option<BTreeSet<NodeId>>,
     /// How many nodes must join before the cluster serves clients; `None` if it is established.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) awaited_nodes: Option<usize>,
@@ -76,7 +77,7 @@ pub(super) fn other_nodes<'a>(
 
 /// The `node.id` that has answered last at each address of a seed. An address that a name loses is kept.
 #[derive(Debug, Default)]
-pub(crate) struct SeenNodes(Mutex<BTreeMap<String, i32>>);
+pub(crate) struct SeenNodes(Mutex<BTreeMap<String, NodeId>>);
 
 impl SeenNodes {
     /// Adds the nodes that have answered.
@@ -90,7 +91,7 @@ impl SeenNodes {
     }
 
     /// Returns the ids of the nodes.
-    pub(crate) fn ids(&self) -> BTreeSet<i32> {
+    pub(crate) fn ids(&self) -> BTreeSet<NodeId> {
         self.0.lock().values().copied().collect()
     }
 }
@@ -110,7 +111,7 @@ pub(super) enum Step {
 }
 
 /// Returns why a node waits whose id another process has.
-fn same_id(address: &str, node_id: i32) -> String {
+fn same_id(address: &str, node_id: NodeId) -> String {
     format!("the node at {address} has node.id {node_id}, too; give each node its own")
 }
 
@@ -236,7 +237,7 @@ fn among_empty_nodes(own: &Status, seeds: &[SeedAnswer]) -> Step {
 /// Returns why another node could form a cluster, too.
 fn why_seeds_differ(own: &Status, seeds: &[SeedAnswer]) -> Option<String> {
     let others = || other_nodes(own, seeds).map(|(_, other)| other);
-    let answered: BTreeSet<i32> = others().chain([own]).map(|node| node.node_id).collect();
+    let answered: BTreeSet<NodeId> = others().chain([own]).map(|node| node.node_id).collect();
     others().chain([own]).find_map(|node| {
         let (id, seen) = (node.node_id, node.seen.as_ref()?);
         if !seen.contains(&own.node_id) {
@@ -279,7 +280,7 @@ pub(super) fn why_member_waits(own: &Status, seeds: &[SeedAnswer]) -> Option<Str
 pub(super) mod tests;
 
 /// Returns the last start of each node.
-pub(crate) fn registered(image: &Image) -> BTreeMap<i32, RegisteredStart> {
+pub(crate) fn registered(image: &Image) -> BTreeMap<NodeId, RegisteredStart> {
     let starts = image.brokers.iter().filter_map(|(id, broker)| {
         let member = broker.member.as_ref()?;
         let (start, broker_epoch) = (member.start, member.broker_epoch);

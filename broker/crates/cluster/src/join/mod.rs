@@ -25,6 +25,7 @@ use std::{
 };
 
 use anyhow::{Context, ensure};
+use common::units::NodeId;
 use metadata::{Image, MemberOptions, Metadata, RaftNode};
 use peers::{CallError, ClusterName, Kind, Peer, Purpose, json};
 use serde::{Deserialize, Serialize};
@@ -58,7 +59,7 @@ const OWN_STATE: [&str; 8] = [
 /// A node that wants to join.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct JoinRequest {
-    pub(super) node_id: i32,
+    pub(super) node_id: NodeId,
     pub(super) address: String,
 }
 
@@ -81,7 +82,7 @@ pub(super) fn has_data(image: &Image) -> bool {
 }
 
 /// Returns the cluster id of a node that has run alone, if it has data.
-async fn own_data(dir: &Path, node_id: i32) -> anyhow::Result<Option<ClusterName>> {
+async fn own_data(dir: &Path, node_id: NodeId) -> anyhow::Result<Option<ClusterName>> {
     if !dir.join("kv").exists() && !dir.join("raft").exists() {
         return Ok(None);
     }
@@ -151,7 +152,7 @@ fn why_cluster_may_exist(member: &ClusterMember, seeds: usize, waited: Duration)
 }
 
 /// Returns the last start of a node, as each of the seeds knows it.
-pub(super) fn known_starts(seeds: &[SeedAnswer], node_id: i32) -> Vec<RegisteredStart> {
+pub(super) fn known_starts(seeds: &[SeedAnswer], node_id: NodeId) -> Vec<RegisteredStart> {
     let statuses = seeds.iter().filter_map(|seed| seed.status.as_ref().ok());
     statuses
         .filter_map(|status| status.registered.get(&node_id).copied())
@@ -187,7 +188,7 @@ async fn join(member: &ClusterMember, addresses: &[String]) -> Result<Joined, Ca
 
 /// Forms a cluster that has only this node, with the data that it has.
 async fn found(member: &ClusterMember, dir: &Path) -> anyhow::Result<(Metadata, MemberFile)> {
-    let raft_id = u64::from(member.node_id.unsigned_abs());
+    let raft_id = u64::from(member.node_id.0.unsigned_abs());
     let metadata = Metadata::found(dir, options(member, raft_id)).await?;
     let now = UNIX_EPOCH.elapsed().unwrap_or_default();
     let generation = u32::try_from(now.as_secs()).unwrap_or(u32::MAX);
@@ -265,7 +266,7 @@ fn remove_own_state(dir: &Path) -> io::Result<()> {
 }
 
 /// Returns the addresses of the other members, by node.
-pub(super) fn other_members(image: &Image, node_id: i32) -> HashMap<i32, (String, i64)> {
+pub(super) fn other_members(image: &Image, node_id: NodeId) -> HashMap<NodeId, (String, i64)> {
     let members = image.brokers.iter().filter(|(id, _)| **id != node_id);
     members
         .filter_map(|(id, broker)| {

@@ -4,6 +4,7 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
+use common::units::NodeId;
 use futures::future::join_all;
 use metadata::Metadata;
 use tokio_util::sync::CancellationToken;
@@ -52,18 +53,21 @@ async fn search(member: &ClusterMember, metadata: &Metadata) {
     for (raft_id, node, stored) in &stored {
         let address = moved.get(raft_id);
         if address.is_some() && address != before.get(raft_id) {
-            info!(node, stored, address, "found a node at a new address");
+            info!(
+                node = node.0,
+                stored, address, "found a node at a new address"
+            );
         }
     }
 }
 
 /// Returns whether a status is that of this `node` of the same cluster.
-fn is_member(own: &Status, other: &Status, node: i32) -> bool {
+fn is_member(own: &Status, other: &Status, node: NodeId) -> bool {
     other.node_id == node && other.cluster == own.cluster
 }
 
 /// Returns the address of a node, if exactly one process among the seeds is that node.
-fn address_among<'a>(own: &'a Status, seeds: &'a [SeedAnswer], node: i32) -> Option<&'a str> {
+fn address_among<'a>(own: &'a Status, seeds: &'a [SeedAnswer], node: NodeId) -> Option<&'a str> {
     let mut found = other_nodes(own, seeds).filter(|(_, other)| is_member(own, other, node));
     let (at, first) = found.next()?;
     let is_unique = found.all(|(_, other)| other.process == first.process);
@@ -77,15 +81,18 @@ mod tests {
 
     #[test]
     fn only_a_single_member_of_the_same_cluster_is_found() {
-        let own = status(1, Some("c"));
+        let own = status(NodeId(1), Some("c"));
         let find = |others: &[Status]| {
             let seeds: Vec<_> = others.iter().map(|other| answer("s:1", other)).collect();
-            address_among(&own, &seeds, 2).map(str::to_owned)
+            address_among(&own, &seeds, NodeId(2)).map(str::to_owned)
         };
-        let member = status(2, Some("c"));
-        let found = find(&[status(3, Some("c")), member.clone(), member.clone()]);
+        let member = status(NodeId(2), Some("c"));
+        let found = find(&[status(NodeId(3), Some("c")), member.clone(), member.clone()]);
         assert_eq!(found, member.address);
-        assert_eq!(find(&[status(2, None), status(2, Some("d"))]), None);
+        assert_eq!(
+            find(&[status(NodeId(2), None), status(NodeId(2), Some("d"))]),
+            None
+        );
         let copy = Status {
             process: 9,
             ..member.clone()

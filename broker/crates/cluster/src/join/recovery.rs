@@ -7,6 +7,7 @@ use std::{
 };
 
 use anyhow::{Context, bail, ensure};
+use common::units::NodeId;
 use futures::future::join_all;
 use metadata::{Image, PartitionState, RaftNode, StoppedMetadata, leader_epochs};
 use peers::{CallError, Identity, Peers, Transport, level::Level, outdated_node};
@@ -34,7 +35,7 @@ pub struct SurvivingPartitions {
 /// A recovery that has not changed anything yet.
 #[derive(Debug)]
 pub struct Recovery {
-    node: i32,
+    node: NodeId,
     dir: PathBuf,
     file: MemberFile,
     metadata: StoppedMetadata,
@@ -42,7 +43,7 @@ pub struct Recovery {
 
 impl Recovery {
     /// Reads the locked folder of a node. Returns `None` if the node needs no other one to start.
-    pub fn read(dir: &Path, node: i32) -> anyhow::Result<Option<Self>> {
+    pub fn read(dir: &Path, node: NodeId) -> anyhow::Result<Option<Self>> {
         let file = MemberFile::open(dir)?.with_context(|| {
             format!("node {node} has no data of a cluster, so there is nothing to recover; use a node that has its disk")
         })?;
@@ -64,7 +65,7 @@ impl Recovery {
     }
 
     /// Returns the other nodes of the cluster.
-    pub fn other_nodes(&self) -> Vec<i32> {
+    pub fn other_nodes(&self) -> Vec<NodeId> {
         let all = self.metadata.image.brokers.keys().copied();
         all.filter(|id| *id != self.node).collect()
     }
@@ -154,7 +155,7 @@ impl Recovery {
 
 fn surviving_partitions(
     image: &Image,
-    node: i32,
+    node: NodeId,
     is_whole: impl Fn(&str, i32) -> bool,
 ) -> SurvivingPartitions {
     let mut surviving = SurvivingPartitions::default();
@@ -176,7 +177,7 @@ fn surviving_partitions(
 }
 
 /// Returns the metadata in which only `node` has records. The other nodes keep their replicas, and copy them when they join again.
-fn recovered(mut image: Image, node: i32) -> Image {
+fn recovered(mut image: Image, node: NodeId) -> Image {
     for member in image.brokers.values_mut().filter_map(|b| b.member.as_mut()) {
         member.fenced = true;
     }
@@ -190,7 +191,7 @@ fn recovered(mut image: Image, node: i32) -> Image {
     image
 }
 
-fn keep_only(partition: &mut PartitionState, node: i32) {
+fn keep_only(partition: &mut PartitionState, node: NodeId) {
     partition.leader = None;
     partition.leader_epoch = partition
         .leader_epoch
@@ -233,10 +234,16 @@ mod tests {
             level: Level::FIRST,
             name: "t".into(),
             topic_id: TopicId::from_u128(1),
-            assignments: vec![vec![2, 3, 1], vec![2, 3, 1], vec![2], vec![1]],
+            assignments: vec![
+                vec![NodeId(2), NodeId(3), NodeId(1)],
+                vec![NodeId(2), NodeId(3), NodeId(1)],
+                vec![NodeId(2)],
+                vec![NodeId(1)],
+            ],
             configs: BTreeMap::new(),
         });
-        Arc::make_mut(image.topics.get_mut("t").unwrap()).partitions[1].isr = vec![2, 3];
+        Arc::make_mut(image.topics.get_mut("t").unwrap()).partitions[1].isr =
+            vec![NodeId(2), NodeId(3)];
         let expected = SurvivingPartitions {
             in_sync: 1,
             behind: vec!["t-1".into()],
@@ -244,24 +251,30 @@ mod tests {
             absent: vec!["t-2".into()],
         };
         assert_eq!(
-            surviving_partitions(&image, 1, |_, index| index != 3),
+            surviving_partitions(&image, NodeId(1), |_, index| index != 3),
             expected
         );
         Arc::make_mut(image.topics.get_mut("t").unwrap()).partitions[3]
             .damaged
-            .extend([1]);
-        assert_eq!(surviving_partitions(&image, 1, |_, _| true), expected);
-        let image = recovered(image, 1);
+            .extend([NodeId(1)]);
+        assert_eq!(
+            surviving_partitions(&image, NodeId(1), |_, _| true),
+            expected
+        );
+        let image = recovered(image, NodeId(1));
         let partitions = &image.topics["t"].partitions;
         let in_sync: Vec<_> = partitions.iter().map(|p| p.isr.clone()).collect();
-        assert_eq!(in_sync, [vec![1], vec![1], vec![], vec![1]]);
+        assert_eq!(
+            in_sync,
+            [vec![NodeId(1)], vec![NodeId(1)], vec![], vec![NodeId(1)]]
+        );
         assert_eq!(
             (partitions[1].survivor, partitions[2].survivor),
-            (Some(1), None)
+            (Some(NodeId(1)), None)
         );
         assert!((1..=image.next_producer_id).contains(&image.first_producer_id_since_recovery()));
-        assert_eq!(partitions[0].replicas, [2, 3, 1]);
-        assert_eq!(admission::check(&image, 2), Ok(()));
+        assert_eq!(partitions[0].replicas, [NodeId(2), NodeId(3), NodeId(1)]);
+        assert_eq!(admission::check(&image, NodeId(2)), Ok(()));
         assert_eq!(image.broker_configs[""][DELIVERIES_PAUSED], "true");
     }
 }

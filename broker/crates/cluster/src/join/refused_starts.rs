@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use common::units::NodeId;
 use metadata::Image;
 use parking_lot::Mutex;
 
@@ -9,17 +10,17 @@ use super::unjoined_nodes::UnjoinedNode;
 
 /// The last message of each node whose start was refused, with its broker epoch at that time. The process of such a node has ended.
 #[derive(Debug, Default)]
-pub(crate) struct RefusedStarts(Mutex<BTreeMap<i32, (i64, String)>>);
+pub(crate) struct RefusedStarts(Mutex<BTreeMap<NodeId, (i64, String)>>);
 
 impl RefusedStarts {
-    pub(crate) fn note(&self, image: &Image, node: i32, why: String) {
+    pub(crate) fn note(&self, image: &Image, node: NodeId, why: String) {
         if let Some(epoch) = broker_epoch(image, node) {
             self.0.lock().insert(node, (epoch, why));
         }
     }
 
     /// Notes that a node is alive. A start that was refused before was that of a copy.
-    pub(crate) fn forget(&self, node: i32) {
+    pub(crate) fn forget(&self, node: NodeId) {
         self.0.lock().remove(&node);
     }
 
@@ -35,6 +36,6 @@ impl RefusedStarts {
     }
 }
 
-fn broker_epoch(image: &Image, node: i32) -> Option<i64> {
+fn broker_epoch(image: &Image, node: NodeId) -> Option<i64> {
     Some(image.brokers.get(&node)?.member.as_ref()?.broker_epoch)
 }

@@ -84,17 +84,21 @@ fn answers_that_count(own: &Status, mut answers: Vec<SeedAnswer>) -> Vec<SeedAns
 
 #[cfg(test)]
 mod tests {
+    use common::units::NodeId;
+
     use super::*;
     use crate::join::bootstrap::tests::{silent, status};
 
     /// Returns the node behind each answer that counts for node 1; `None` for an address that does not respond.
-    fn nodes(seed: &str, addresses: &[(&str, Option<i32>)]) -> Vec<Option<i32>> {
+    fn nodes(seed: &str, addresses: &[(&str, Option<i32>)]) -> Vec<Option<NodeId>> {
         let answers = addresses.iter().map(|(address, node)| SeedAnswer {
             seed: seed.to_owned(),
             address: (*address).to_owned(),
-            status: node.map_or(silent(address).status, |node| Ok(status(node, None))),
+            status: node.map_or(silent(address).status, |node| {
+                Ok(status(NodeId(node), None))
+            }),
         });
-        let answers = answers_that_count(&status(1, None), answers.collect());
+        let answers = answers_that_count(&status(NodeId(1), None), answers.collect());
         let node = |answer: SeedAnswer| answer.status.ok().map(|status| status.node_id);
         answers.into_iter().map(node).collect()
     }
@@ -108,7 +112,7 @@ mod tests {
             [("127.0.1.1:1", None), ("192.0.2.2:1", Some(2))],
             [("192.0.2.2:1", Some(2)), ("198.51.100.2:1", Some(2))],
         ] {
-            assert_eq!(nodes("b:1", &addresses), [Some(2)], "{addresses:?}");
+            assert_eq!(nodes("b:1", &addresses), [Some(NodeId(2))], "{addresses:?}");
         }
         let is_down = [("[::1]:1", None), ("127.0.0.1:1", None)];
         assert_eq!(nodes("b:1", &is_down), [None]);
@@ -122,18 +126,21 @@ mod tests {
             ("192.0.2.2:1", None),
             ("192.0.2.3:1", Some(3)),
         ];
-        assert_eq!(nodes("all:1", &addresses), [Some(1), None, Some(3)]);
+        assert_eq!(
+            nodes("all:1", &addresses),
+            [Some(NodeId(1)), None, Some(NodeId(3))]
+        );
     }
 
     #[test]
     fn a_node_need_not_listen_at_each_address_of_its_name() {
         let addresses = [("198.51.100.2:1", None), ("192.0.2.2:1", Some(2))];
-        assert_eq!(nodes("n2:1", &addresses), [Some(2)]);
+        assert_eq!(nodes("n2:1", &addresses), [Some(NodeId(2))]);
     }
 
     #[test]
     fn a_node_need_not_reach_its_advertised_address() {
-        assert_eq!(nodes("n1:1", &[("n1:1", None)]), [Some(1)]);
-        assert_eq!(nodes("n1:1", &[("n1:1", Some(2))]), [Some(2)]);
+        assert_eq!(nodes("n1:1", &[("n1:1", None)]), [Some(NodeId(1))]);
+        assert_eq!(nodes("n1:1", &[("n1:1", Some(2))]), [Some(NodeId(2))]);
     }
 }

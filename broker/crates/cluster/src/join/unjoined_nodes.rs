@@ -1,5 +1,6 @@
 //! Finds out why nodes do not take part in the cluster, for `chronosctl cluster health`.
 
+use common::units::NodeId;
 use metadata::Image;
 use peers::CallError;
 
@@ -10,7 +11,7 @@ use crate::{layout::REPLICAS, member::ClusterMember};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UnjoinedNode {
     /// The id of the node, if it is known.
-    pub node: Option<i32>,
+    pub node: Option<NodeId>,
     /// The cause, with the address of the node.
     pub why: String,
 }
@@ -40,7 +41,7 @@ fn of_seed(image: &Image, answer: SeedAnswer, seeds: usize) -> Option<UnjoinedNo
     let node = image.brokers.iter().find(|(_, broker)| is_at_seed(broker));
     // A node with a wrong `cluster.advertised` has registered another address.
     let answering = status.as_ref().ok().map(|status| status.node_id);
-    let is_lost = |id: &i32| image.brokers.contains_key(id) && !image.is_live(*id);
+    let is_lost = |id: &NodeId| image.brokers.contains_key(id) && !image.is_live(*id);
     let node = node.map(|(id, _)| *id).or(answering.filter(is_lost));
     // The seeds of a cluster with enough nodes may name nodes that were removed.
     let is_missed = node.is_none() && image.brokers.len() < seeds.min(REPLICAS);

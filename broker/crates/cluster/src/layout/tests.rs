@@ -1,3 +1,4 @@
+use common::units::NodeId;
 use metadata::{Broker, ClusterChange, Command, Member};
 
 use super::*;
@@ -20,9 +21,11 @@ fn broker(rack: Option<&str>) -> Broker {
 }
 
 /// Returns nodes from 1 on in these racks, and a topic with these replicas.
-fn image(racks: &[Option<&str>], assignments: Vec<Vec<i32>>) -> Image {
+fn image(racks: &[Option<&str>], assignments: Vec<Vec<NodeId>>) -> Image {
     let mut image = Image::default();
-    let brokers = (1..).zip(racks.iter().map(|rack| broker(*rack)));
+    let brokers = (1..)
+        .map(NodeId)
+        .zip(racks.iter().map(|rack| broker(*rack)));
     image.apply(Command::ChangeCluster(ClusterChange {
         brokers: brokers.collect(),
         ..ClusterChange::default()
@@ -37,7 +40,7 @@ fn image(racks: &[Option<&str>], assignments: Vec<Vec<i32>>) -> Image {
     image
 }
 
-fn counts(replicas: impl Iterator<Item = i32>) -> BTreeMap<i32, usize> {
+fn counts(replicas: impl Iterator<Item = NodeId>) -> BTreeMap<NodeId, usize> {
     let mut counts = BTreeMap::new();
     for node in replicas {
         *counts.entry(node).or_default() += 1;
@@ -47,18 +50,28 @@ fn counts(replicas: impl Iterator<Item = i32>) -> BTreeMap<i32, usize> {
 
 #[test]
 fn a_topic_of_one_node_gets_three_replicas_and_leaders_everywhere() {
-    let image = image(&[None; 3], vec![vec![1]; 6]);
+    let image = image(&[None; 3], vec![vec![NodeId(1)]; 6]);
     let moves = replicate(&image, image.topics.values().map(|t| &**t));
     assert_eq!(moves.len(), 6);
     assert!(moves.iter().all(|(_, replicas)| replicas.len() == 3));
     let leaders = counts(moves.iter().map(|(_, replicas)| replicas[0]));
-    assert_eq!(leaders, BTreeMap::from([(1, 2), (2, 2), (3, 2)]));
+    assert_eq!(
+        leaders,
+        BTreeMap::from([(NodeId(1), 2), (NodeId(2), 2), (NodeId(3), 2)])
+    );
 }
 
 #[test]
 fn new_replicas_are_in_other_racks() {
     let racks = [Some("a"), Some("a"), Some("b"), Some("c")];
-    let image = image(&racks, vec![vec![1], vec![1, 2], vec![1, 3, 4]]);
+    let image = image(
+        &racks,
+        vec![
+            vec![NodeId(1)],
+            vec![NodeId(1), NodeId(2)],
+            vec![NodeId(1), NodeId(3), NodeId(4)],
+        ],
+    );
     let moves = replicate(&image, image.topics.values().map(|t| &**t));
     let sorted = moves.iter().map(|(_, replicas)| {
         let mut replicas = replicas.clone();
@@ -66,24 +79,39 @@ fn new_replicas_are_in_other_racks() {
         replicas
     });
     let sorted: Vec<_> = sorted.collect();
-    assert_eq!(sorted[0], [1, 3, 4]);
-    assert!(sorted[1] == [1, 2, 3] || sorted[1] == [1, 2, 4]);
+    assert_eq!(sorted[0], [NodeId(1), NodeId(3), NodeId(4)]);
+    assert!(
+        sorted[1] == [NodeId(1), NodeId(2), NodeId(3)]
+            || sorted[1] == [NodeId(1), NodeId(2), NodeId(4)]
+    );
     assert_eq!(sorted.len(), 2);
 }
 
 #[test]
 fn a_node_is_replaced_where_it_has_replicas_or_the_reason_is_named() {
-    let four = image(&[None; 4], vec![vec![1, 2, 3], vec![2, 3, 4]]);
-    let moves = without_node(&four, 1).unwrap();
-    assert_eq!(moves, [((TopicId::from_u128(1), 0), vec![4, 2, 3])]);
-    let three = image(&[None; 3], vec![vec![1, 2, 3]]);
-    let why = without_node(&three, 1).unwrap_err();
+    let four = image(
+        &[None; 4],
+        vec![
+            vec![NodeId(1), NodeId(2), NodeId(3)],
+            vec![NodeId(2), NodeId(3), NodeId(4)],
+        ],
+    );
+    let moves = without_node(&four, NodeId(1)).unwrap();
+    assert_eq!(
+        moves,
+        [(
+            (TopicId::from_u128(1), 0),
+            vec![NodeId(4), NodeId(2), NodeId(3)]
+        )]
+    );
+    let three = image(&[None; 3], vec![vec![NodeId(1), NodeId(2), NodeId(3)]]);
+    let why = without_node(&three, NodeId(1)).unwrap_err();
     assert!(why.contains("t-0 has 3 replicas"), "{why}");
 }
 
 #[test]
 fn a_new_node_gets_its_share_with_few_moves() {
-    let placed = [[1, 2, 3], [2, 3, 1], [3, 1, 2]].map(|r| r.to_vec());
+    let placed = [[1, 2, 3], [2, 3, 1], [3, 1, 2]].map(|r| r.map(NodeId).to_vec());
     let image = image(
         &[None; 4],
         [placed.clone(), placed.clone(), placed.clone(), placed].concat(),
@@ -98,12 +126,16 @@ fn a_new_node_gets_its_share_with_few_moves() {
             |(_, replicas)| replicas.clone(),
         )
     };
-    let all: Vec<Vec<i32>> = (0..12).map(after).collect();
+    let all: Vec<Vec<NodeId>> = (0..12).map(after).collect();
     let replicas = counts(all.iter().flatten().copied());
     assert!(replicas.values().all(|count| *count == 9), "{replicas:?}");
     let leaders = counts(all.iter().map(|replicas| replicas[0]));
     assert!(leaders.values().all(|count| *count == 3), "{leaders:?}");
-    let copies = all.iter().flatten().filter(|node| **node == 4).count();
+    let copies = all
+        .iter()
+        .flatten()
+        .filter(|node| **node == NodeId(4))
+        .count();
     assert_eq!(copies, 9, "no replica moves between the old nodes");
     assert!(balance(&image, &mut Space::default()).len() <= 12);
 }
@@ -121,10 +153,10 @@ fn balanced(mut image: Image, space: &mut Space) -> Image {
 fn racks_come_before_even_counts() {
     let (a, b, c) = (Some("a"), Some("b"), Some("c"));
     for (racks, replicas, crowded) in [
-        (&[a, a, b, c][..], vec![1, 2, 3], 12),
-        (&[a, a, b, b], vec![1, 2], 12),
-        (&[a, a, b, b], vec![1, 2, 3], 0),
-        (&[a, a, None], vec![1, 2], 0),
+        (&[a, a, b, c][..], vec![NodeId(1), NodeId(2), NodeId(3)], 12),
+        (&[a, a, b, b], vec![NodeId(1), NodeId(2)], 12),
+        (&[a, a, b, b], vec![NodeId(1), NodeId(2), NodeId(3)], 0),
+        (&[a, a, None], vec![NodeId(1), NodeId(2)], 0),
     ] {
         let before = image(racks, vec![replicas; 12]);
         assert_eq!(in_too_few_racks(&before).len(), crowded, "{racks:?}");
@@ -141,26 +173,35 @@ fn racks_come_before_even_counts() {
 
 #[test]
 fn a_node_gets_only_the_replicas_that_fit() {
-    let before = image(&[None; 4], vec![vec![1, 2, 3]; 8]);
+    let before = image(&[None; 4], vec![vec![NodeId(1), NodeId(2), NodeId(3)]; 8]);
     let ids = (0..8).map(|index| (TopicId::from_u128(1), index));
     let mut space = Space {
         sizes: ids.map(|id| (id, 10)).collect(),
-        free: [(4, 25)].into(),
+        free: [(NodeId(4), 25)].into(),
         ..Space::default()
     };
     let all = balance(&before, &mut Space::default());
-    assert_eq!(space.first_lack(&before, &all), Some((4, 60, 25)));
+    assert_eq!(space.first_lack(&before, &all), Some((NodeId(4), 60, 25)));
     let after = balanced(before, &mut space);
     let partitions = after.topics["t"].partitions.iter();
-    assert_eq!(partitions.filter(|p| p.replicas.contains(&4)).count(), 2);
-    assert_eq!(space.full_nodes, BTreeSet::from([4]));
+    assert_eq!(
+        partitions
+            .filter(|p| p.replicas.contains(&NodeId(4)))
+            .count(),
+        2
+    );
+    assert_eq!(space.full_nodes, BTreeSet::from([NodeId(4)]));
 }
 
 #[test]
 fn an_even_cluster_stays_as_it_is() {
     let image = image(
         &[None; 3],
-        vec![vec![1, 2, 3], vec![2, 3, 1], vec![3, 1, 2]],
+        vec![
+            vec![NodeId(1), NodeId(2), NodeId(3)],
+            vec![NodeId(2), NodeId(3), NodeId(1)],
+            vec![NodeId(3), NodeId(1), NodeId(2)],
+        ],
     );
     assert_eq!(balance(&image, &mut Space::default()), []);
 }

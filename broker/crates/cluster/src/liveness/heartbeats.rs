@@ -7,6 +7,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use common::units::NodeId;
 use futures::{StreamExt, stream::FuturesUnordered};
 use metadata::Metadata;
 use peers::{CallError, Kind, Purpose, json};
@@ -93,7 +94,7 @@ pub async fn measure_clocks(member: &ClusterMember, metadata: &Metadata) {
         return;
     };
     let others = other_members(&metadata.image(), member.node_id);
-    let measure = |(node, (address, _)): (i32, (String, i64))| {
+    let measure = |(node, (address, _)): (NodeId, (String, i64))| {
         let peer = member.peers.get((node, &address), Purpose::Control);
         let payload = payload.clone();
         async move {
@@ -131,7 +132,7 @@ fn own_heartbeat(member: &ClusterMember, metadata: &Metadata) -> Option<Heartbea
 
 /// Another node.
 struct Target {
-    node: i32,
+    node: NodeId,
     address: String,
     broker_epoch: i64,
 }
@@ -224,7 +225,7 @@ async fn beat(member: &ClusterMember, metadata: &Metadata, target: &Target) {
 
 impl ClusterMember {
     /// Looks for what impairs this node, and tells the replicas which nodes have slow disks.
-    fn observe_impairments(&self, live: &BTreeSet<i32>) {
+    fn observe_impairments(&self, live: &BTreeSet<NodeId>) {
         let now = Instant::now();
         // Without a controller, nodes that are lost count as alive.
         let can_tell = self.has_controller() && live.contains(&self.node_id);

@@ -7,6 +7,7 @@ use std::{
     time::Duration,
 };
 
+use common::units::NodeId;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 use tokio::time::Instant;
@@ -23,7 +24,7 @@ const SLOWER_BY: u32 = 4;
 pub enum Impairment {
     /// Nothing can be sent to its leaders and coordinators from there.
     #[error("node {0} cannot call it")]
-    NotCallableBy(i32),
+    NotCallableBy(NodeId),
     /// Heartbeats pass one of its links, but records do not.
     #[error("small packets pass its links to the other nodes, but large ones do not")]
     LargePacketsLost,
@@ -34,7 +35,7 @@ pub enum Impairment {
 
 impl Liveness {
     /// Returns the impairments that other nodes have named in their last answers.
-    pub(super) fn impaired_nodes(&self) -> BTreeMap<i32, Impairment> {
+    pub(super) fn impaired_nodes(&self) -> BTreeMap<NodeId, Impairment> {
         let answering = self.links.iter().filter(|(_, link)| !link.has_failed);
         answering
             .filter_map(|(node, link)| Some((*node, link.answer.impairment?)))
@@ -42,19 +43,19 @@ impl Liveness {
     }
 
     /// Returns whether the last large call to a node was lost.
-    pub(super) fn loses_large_packets(&self, node: i32) -> bool {
+    pub(super) fn loses_large_packets(&self, node: NodeId) -> bool {
         self.links
             .get(&node)
             .is_some_and(|link| link.loses_large_packets)
     }
 
     /// Returns whether the large calls of all other `live` nodes to this one get lost.
-    pub(super) fn gets_no_large_packets(&self, live: &BTreeSet<i32>) -> bool {
+    pub(super) fn gets_no_large_packets(&self, live: &BTreeSet<NodeId>) -> bool {
         self.is_true_of_all(live, |link| link.answer.loses_large_packets)
     }
 
     /// Returns whether all `live` nodes answer, and something holds for each link. With one other node, nobody can tell which of the two is at fault.
-    fn is_true_of_all(&self, live: &BTreeSet<i32>, holds: impl Fn(&Link) -> bool) -> bool {
+    fn is_true_of_all(&self, live: &BTreeSet<NodeId>, holds: impl Fn(&Link) -> bool) -> bool {
         let mut links = self.links.iter().filter(|(node, _)| live.contains(node));
         links.clone().count() > 1 && links.all(|(_, link)| !link.has_failed && holds(link))
     }
@@ -62,7 +63,7 @@ impl Liveness {
     /// Returns what impairs this node. `live` are the nodes that are not fenced, and `slow_sync` is the time of a sync if all of them are slow.
     pub(super) fn impairment(
         &self,
-        live: &BTreeSet<i32>,
+        live: &BTreeSet<NodeId>,
         slow_sync: Option<Duration>,
         now: Instant,
     ) -> Option<Impairment> {
@@ -136,9 +137,13 @@ mod tests {
     const TIMEOUT: Duration = Duration::from_secs(2);
 
     /// Returns the impairment of node 1, whose syncs take 2 s if `is_slow`. `change` gets its working link to each other node.
-    fn found(live: &[i32], is_slow: bool, change: impl Fn(i32, &mut Link)) -> Option<Impairment> {
+    fn found(
+        live: &[NodeId],
+        is_slow: bool,
+        change: impl Fn(NodeId, &mut Link),
+    ) -> Option<Impairment> {
         let (mut node, now) = (Liveness::new(TIMEOUT), Instant::now() + TIMEOUT);
-        node.watch(&[2, 3].into(), now);
+        node.watch(&[NodeId(2), NodeId(3)].into(), now);
         for (other, link) in &mut node.links {
             link.answer = HeartbeatAnswer {
                 sync_time: Some(Duration::from_millis(5)),
@@ -156,15 +161,19 @@ mod tests {
     #[test]
     fn a_disk_is_slow_only_in_comparison_with_two_others() {
         assert_eq!(
-            found(&[2, 3], true, |_, _| {}),
+            found(&[NodeId(2), NodeId(3)], true, |_, _| {}),
             Some(Impairment::SlowDisk(TIMEOUT))
         );
-        assert_eq!(found(&[2], true, |_, _| {}), None);
-        let as_slow =
-            |node, link: &mut Link| link.answer.sync_time = Some(TIMEOUT * u32::from(node == 3));
-        assert_eq!(found(&[2, 3], true, as_slow), None);
+        assert_eq!(found(&[NodeId(2)], true, |_, _| {}), None);
+        let as_slow = |node, link: &mut Link| {
+            link.answer.sync_time = Some(TIMEOUT * u32::from(node == NodeId(3)));
+        };
+        assert_eq!(found(&[NodeId(2), NodeId(3)], true, as_slow), None);
         assert_eq!(
-            found(&[2, 3], true, |_, link| link.answer.sync_time = None),
+            found(&[NodeId(2), NodeId(3)], true, |_, link| link
+                .answer
+                .sync_time =
+                None),
             None
         );
     }
@@ -173,36 +182,39 @@ mod tests {
     fn lost_large_packets_are_the_fault_of_the_sender_unless_the_target_gets_none() {
         let lost = Some(Impairment::LargePacketsLost);
         let to_older = |node, link: &mut Link| {
-            (link.loses_large_packets, link.answer.gets_no_large_packets) = (node == 3, None);
+            (link.loses_large_packets, link.answer.gets_no_large_packets) =
+                (node == NodeId(3), None);
         };
-        assert_eq!(found(&[2, 3], false, to_older), None);
+        assert_eq!(found(&[NodeId(2), NodeId(3)], false, to_older), None);
         let to_one = |node, link: &mut Link| {
             (link.loses_large_packets, link.answer.gets_no_large_packets) =
-                (node == 3, Some(false));
+                (node == NodeId(3), Some(false));
         };
-        assert_eq!(found(&[2, 3], false, to_one), lost);
-        assert_eq!(found(&[3], false, to_one), None);
+        assert_eq!(found(&[NodeId(2), NodeId(3)], false, to_one), lost);
+        assert_eq!(found(&[NodeId(3)], false, to_one), None);
         let of_target = |node, link: &mut Link| {
             (link.loses_large_packets, link.answer.gets_no_large_packets) =
-                (node == 3, Some(node == 3));
+                (node == NodeId(3), Some(node == NodeId(3)));
         };
-        assert_eq!(found(&[2, 3], false, of_target), None);
+        assert_eq!(found(&[NodeId(2), NodeId(3)], false, of_target), None);
         let from_all = |_, link: &mut Link| link.answer.loses_large_packets = true;
-        assert_eq!(found(&[2, 3], false, from_all), lost);
-        let from_one = |node, link: &mut Link| link.answer.loses_large_packets = node == 3;
-        assert_eq!(found(&[2, 3], false, from_one), None);
+        assert_eq!(found(&[NodeId(2), NodeId(3)], false, from_all), lost);
+        let from_one = |node, link: &mut Link| link.answer.loses_large_packets = node == NodeId(3);
+        assert_eq!(found(&[NodeId(2), NodeId(3)], false, from_one), None);
     }
 
     #[test]
     fn the_target_of_a_blocked_link_is_impaired_unless_the_caller_is_fenced() {
-        let inward = |node, link: &mut Link| link.answer.cannot_call = node == 3;
+        let inward = |node, link: &mut Link| link.answer.cannot_call = node == NodeId(3);
         assert_eq!(
-            found(&[2, 3], false, inward),
-            Some(Impairment::NotCallableBy(3))
+            found(&[NodeId(2), NodeId(3)], false, inward),
+            Some(Impairment::NotCallableBy(NodeId(3)))
         );
-        assert_eq!(found(&[2], false, inward), None);
+        assert_eq!(found(&[NodeId(2)], false, inward), None);
         assert_eq!(
-            found(&[2, 3], false, |_, link| link.answered_at -= TIMEOUT),
+            found(&[NodeId(2), NodeId(3)], false, |_, link| link
+                .answered_at -=
+                TIMEOUT),
             None
         );
         let both = |_, link: &mut Link| {
@@ -210,8 +222,8 @@ mod tests {
             link.heard_at -= TIMEOUT;
         };
         assert_eq!(
-            found(&[2, 3], false, both),
-            Some(Impairment::NotCallableBy(2))
+            found(&[NodeId(2), NodeId(3)], false, both),
+            Some(Impairment::NotCallableBy(NodeId(2)))
         );
     }
 

@@ -5,6 +5,7 @@ use std::{
     time::Duration,
 };
 
+use common::units::NodeId;
 use metadata::{Image, QuorumReplica};
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep, timeout};
@@ -20,17 +21,17 @@ const HEALTH_TIMEOUT_MAX: Duration = Duration::from_secs(6);
 #[serde(default)]
 pub struct LinkReport {
     /// The nodes that do not answer its heartbeats.
-    pub unanswered: BTreeSet<i32>,
+    pub unanswered: BTreeSet<NodeId>,
     /// The other nodes whose heartbeats arrive.
-    pub heard: BTreeSet<i32>,
+    pub heard: BTreeSet<NodeId>,
     /// The round trips that are too long for its election timeout, by node.
-    pub slow_links: BTreeMap<i32, Duration>,
+    pub slow_links: BTreeMap<NodeId, Duration>,
     /// The time of a vote, which is a round trip and a save, if that is too long for its election timeout.
     pub slow_vote: Option<Duration>,
     /// The time for which its disk has not finished a write, if that is longer than a request may take.
     pub hanging_write: Option<Duration>,
     /// The other nodes that would delay clients, and why.
-    pub impaired: BTreeMap<i32, Impairment>,
+    pub impaired: BTreeMap<NodeId, Impairment>,
     /// Whether its disk is too full for records of clients.
     pub lacks_space: bool,
 }
@@ -71,7 +72,7 @@ impl ClusterMember {
 
     /// Returns the voters that are alive, but do not confirm the controller's entries or heartbeats. They do not count for a majority.
     /// Waits for them up to the timeout of a health check. Returns none if the controller does not respond.
-    pub async fn lagging_voters(&self, image: &Image) -> BTreeSet<i32> {
+    pub async fn lagging_voters(&self, image: &Image) -> BTreeSet<NodeId> {
         let session = self.config.timeouts.session;
         let mut lagging = BTreeSet::new();
         let poll = async {
@@ -104,7 +105,7 @@ mod tests {
 
     #[test]
     fn a_live_voter_lags_without_the_last_entries_or_without_answers() {
-        let image = Image::of_three_nodes(&[3]);
+        let image = Image::of_three_nodes(&[NodeId(3)]);
         let lags = |node, log_end, responded_ms_ago| {
             let replica = QuorumReplica {
                 node,
@@ -114,10 +115,10 @@ mod tests {
             };
             lags(&image, &replica, 50, Duration::from_secs(2))
         };
-        assert!(!lags(2, 50, Some(100)));
-        assert!(lags(2, 49, Some(100)));
-        assert!(lags(2, 50, Some(2_000)));
-        assert!(lags(2, 50, None));
-        assert!(!lags(3, 0, None), "it is reported as lost");
+        assert!(!lags(NodeId(2), 50, Some(100)));
+        assert!(lags(NodeId(2), 49, Some(100)));
+        assert!(lags(NodeId(2), 50, Some(2_000)));
+        assert!(lags(NodeId(2), 50, None));
+        assert!(!lags(NodeId(3), 0, None), "it is reported as lost");
     }
 }

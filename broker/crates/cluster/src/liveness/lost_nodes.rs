@@ -7,6 +7,7 @@
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
+use common::units::NodeId;
 use metadata::{Broker, Image};
 use parking_lot::Mutex;
 use tokio::{
@@ -24,14 +25,14 @@ const ELECTION_MAX: Duration = Duration::from_secs(1);
 #[derive(Debug, Default)]
 pub(crate) struct LostNodes {
     /// The nodes that this node has seen alive, and when they were lost.
-    seen: Mutex<HashMap<i32, Option<Instant>>>,
+    seen: Mutex<HashMap<NodeId, Option<Instant>>>,
     /// The nodes whose connection has broken, and when.
-    suspects: watch::Sender<HashMap<i32, Instant>>,
+    suspects: watch::Sender<HashMap<NodeId, Instant>>,
 }
 
 impl LostNodes {
     /// Notes whether a node has closed its connection.
-    pub(crate) fn suspect(&self, node: i32, is_lost: bool) {
+    pub(crate) fn suspect(&self, node: NodeId, is_lost: bool) {
         self.suspects.send_if_modified(|suspects| {
             let known = suspects.contains_key(&node);
             if is_lost && !known {
@@ -69,7 +70,7 @@ impl LostNodes {
         for (id, _) in image.live_brokers() {
             nodes.insert(id, None);
         }
-        let is_fenced = |id: &i32| !image.is_live(*id);
+        let is_fenced = |id: &NodeId| !image.is_live(*id);
         for (_, lost_at) in nodes.iter_mut().filter(|(id, _)| is_fenced(id)) {
             lost_at.get_or_insert_with(Instant::now);
         }
@@ -77,9 +78,9 @@ impl LostNodes {
 
     /// Returns the brokers that clients may know: those that are alive, and those that were lost a moment ago. After a start of all nodes there may be
     /// none. Then the `own` node is listed, because librdkafka forgets each broker that a response lacks.
-    pub(crate) fn listed<'a>(&self, image: &'a Image, own: i32) -> Vec<(i32, &'a Broker)> {
+    pub(crate) fn listed<'a>(&self, image: &'a Image, own: NodeId) -> Vec<(NodeId, &'a Broker)> {
         let lost = self.seen.lock();
-        let is_listed = |id: i32, broker: &Broker| {
+        let is_listed = |id: NodeId, broker: &Broker| {
             let is_live = broker.member.as_ref().is_none_or(|member| !member.fenced);
             let lost_at = lost.get(&id).copied();
             is_live || lost_at.is_some_and(|at| at.is_none_or(|at| at.elapsed() < LISTED_FOR))
@@ -102,30 +103,39 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_lost_node_stays_listed_for_a_moment() {
         let nodes = LostNodes::default();
-        let listed = |image: &Image| -> Vec<i32> {
+        let listed = |image: &Image| -> Vec<NodeId> {
             nodes
-                .listed(image, 3)
+                .listed(image, NodeId(3))
                 .into_iter()
                 .map(|(id, _)| id)
                 .collect()
         };
         assert_eq!(
-            listed(&Image::of_three_nodes(&[1, 2, 3])),
-            [3],
+            listed(&Image::of_three_nodes(&[NodeId(1), NodeId(2), NodeId(3)])),
+            [NodeId(3)],
             "it answers"
         );
-        nodes.update(&Image::of_three_nodes(&[3]));
+        nodes.update(&Image::of_three_nodes(&[NodeId(3)]));
         assert_eq!(
-            listed(&Image::of_three_nodes(&[3])),
-            [1, 2],
+            listed(&Image::of_three_nodes(&[NodeId(3)])),
+            [NodeId(1), NodeId(2)],
             "3 was never alive"
         );
-        nodes.update(&Image::of_three_nodes(&[2, 3]));
-        assert_eq!(listed(&Image::of_three_nodes(&[2, 3])), [1, 2]);
+        nodes.update(&Image::of_three_nodes(&[NodeId(2), NodeId(3)]));
+        assert_eq!(
+            listed(&Image::of_three_nodes(&[NodeId(2), NodeId(3)])),
+            [NodeId(1), NodeId(2)]
+        );
         tokio::time::advance(LISTED_FOR).await;
-        assert_eq!(listed(&Image::of_three_nodes(&[2, 3])), [1]);
+        assert_eq!(
+            listed(&Image::of_three_nodes(&[NodeId(2), NodeId(3)])),
+            [NodeId(1)]
+        );
         nodes.update(&Image::of_three_nodes(&[]));
-        assert_eq!(listed(&Image::of_three_nodes(&[])), [1, 2, 3]);
+        assert_eq!(
+            listed(&Image::of_three_nodes(&[])),
+            [NodeId(1), NodeId(2), NodeId(3)]
+        );
     }
 
     #[tokio::test(start_paused = true)]
@@ -138,18 +148,18 @@ mod tests {
             assert_eq!(begun.elapsed(), expected);
         };
         waits(Duration::ZERO).await;
-        nodes.suspect(2, true);
+        nodes.suspect(NodeId(2), true);
         let fence = async {
             tokio::time::sleep(Duration::from_millis(300)).await;
-            metadata.send_replace(Arc::new(Image::of_three_nodes(&[2])));
+            metadata.send_replace(Arc::new(Image::of_three_nodes(&[NodeId(2)])));
         };
         tokio::join!(waits(Duration::from_millis(300)), fence);
-        nodes.suspect(3, true);
+        nodes.suspect(NodeId(3), true);
         waits(ELECTION_MAX).await;
         // Nobody elects leaders. Each request must not wait again.
         waits(Duration::ZERO).await;
-        nodes.suspect(3, false);
-        nodes.suspect(3, true);
+        nodes.suspect(NodeId(3), false);
+        nodes.suspect(NodeId(3), true);
         waits(ELECTION_MAX).await;
     }
 }

@@ -15,6 +15,7 @@ use std::{
     time::Duration,
 };
 
+use common::units::NodeId;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 use tokio::time::Instant;
@@ -122,7 +123,7 @@ struct Link {
 pub(super) struct Liveness {
     /// `cluster.session.timeout.ms`
     timeout: Duration,
-    links: BTreeMap<i32, Link>,
+    links: BTreeMap<NodeId, Link>,
     /// The newest version of the metadata that is known to exclude this node.
     excluded: Option<(u64, Excluded)>,
 }
@@ -137,7 +138,7 @@ impl Liveness {
     }
 
     /// Sets which other nodes there are. A new one has the whole timeout for its first answer.
-    pub(super) fn watch(&mut self, nodes: &BTreeSet<i32>, now: Instant) {
+    pub(super) fn watch(&mut self, nodes: &BTreeSet<NodeId>, now: Instant) {
         self.links.retain(|node, _| nodes.contains(node));
         for node in nodes {
             self.links.entry(*node).or_insert_with(|| Link {
@@ -155,7 +156,7 @@ impl Liveness {
     /// Notes the result of a heartbeat. It counts from `sent_at`, because the answer may have waited while this process was paused.
     pub(super) fn on_answer(
         &mut self,
-        node: i32,
+        node: NodeId,
         answer: Option<HeartbeatAnswer>,
         sent_at: Instant,
         now: Instant,
@@ -178,14 +179,14 @@ impl Liveness {
     }
 
     /// Notes a heartbeat of another node.
-    pub(super) fn on_heartbeat(&mut self, node: i32, now: Instant) {
+    pub(super) fn on_heartbeat(&mut self, node: NodeId, now: Instant) {
         self.links
             .entry(node)
             .and_modify(|link| link.heard_at = now);
     }
 
     /// Notes the result of a large call. Its loss says nothing if heartbeats have failed at about that time, too.
-    pub(super) fn on_large_call(&mut self, node: i32, is_lost: bool, sent_at: Instant) {
+    pub(super) fn on_large_call(&mut self, node: NodeId, is_lost: bool, sent_at: Instant) {
         let timeout = self.timeout;
         self.links.entry(node).and_modify(|link| {
             link.loses_large_packets =
@@ -213,44 +214,44 @@ impl Liveness {
     }
 
     /// Returns the nodes that have not answered for the whole timeout.
-    pub(super) fn unanswered(&self, now: Instant) -> BTreeSet<i32> {
+    pub(super) fn unanswered(&self, now: Instant) -> BTreeSet<NodeId> {
         self.nodes_where(|link| now - link.answered_at >= self.timeout)
     }
 
     /// Returns the nodes that have answered within `time`. A node answers as soon as it runs, also while it opens its logs.
-    pub(super) fn answered_within(&self, time: Duration, now: Instant) -> BTreeSet<i32> {
+    pub(super) fn answered_within(&self, time: Duration, now: Instant) -> BTreeSet<NodeId> {
         self.nodes_where(|link| now - link.answered_at < time)
     }
 
     /// Returns the nodes that have not answered for `time`, and those that cannot call this one.
-    pub(super) fn disconnected(&self, time: Duration, now: Instant) -> BTreeSet<i32> {
+    pub(super) fn disconnected(&self, time: Duration, now: Instant) -> BTreeSet<NodeId> {
         self.nodes_where(|link| now - link.answered_at >= time || link.answer.cannot_call)
     }
 
     /// Returns the nodes whose disks are full, or keep failing.
-    pub(super) fn bad_disks(&self) -> BTreeSet<i32> {
+    pub(super) fn bad_disks(&self) -> BTreeSet<NodeId> {
         self.nodes_where(|link| link.answer.has_bad_disk)
     }
 
-    fn nodes_where(&self, matches: impl Fn(&Link) -> bool) -> BTreeSet<i32> {
+    fn nodes_where(&self, matches: impl Fn(&Link) -> bool) -> BTreeSet<NodeId> {
         let links = self.links.iter().filter(|(_, link)| matches(link));
         links.map(|(node, _)| *node).collect()
     }
 
     /// Returns whether a node has answered the last heartbeat, and is not `disconnected`. After a pause, a node first answers an old heartbeat.
-    pub(super) fn reaches(&self, node: i32, time: Duration, now: Instant) -> bool {
+    pub(super) fn reaches(&self, node: NodeId, time: Duration, now: Instant) -> bool {
         let has_failed = self.links.get(&node).is_some_and(|link| link.has_failed);
         !has_failed && !self.disconnected(time, now).contains(&node)
     }
 
     /// Returns whether a node says that it is a controller which cannot change the metadata.
-    pub(super) fn is_stalled(&self, node: i32) -> bool {
+    pub(super) fn is_stalled(&self, node: NodeId) -> bool {
         let link = self.links.get(&node);
         link.is_some_and(|link| link.answer.controller == Some(ControllerState::Stalled))
     }
 
     /// Returns the shortest of the last round trips to each node that answers.
-    pub(super) fn round_trips(&self) -> impl Iterator<Item = (i32, Duration)> {
+    pub(super) fn round_trips(&self) -> impl Iterator<Item = (NodeId, Duration)> {
         let is_measured =
             |link: &Link| !link.has_failed && link.round_trips.len() == ROUND_TRIPS_COMPARED;
         let links = self.links.iter().filter(move |(_, link)| is_measured(link));
@@ -261,8 +262,8 @@ impl Liveness {
     /// that the majority has confirmed stands for it: that controller does not fence this node, so no other node would lead its partitions.
     pub(super) fn majority_until(
         &self,
-        own: i32,
-        voters: &BTreeSet<i32>,
+        own: NodeId,
+        voters: &BTreeSet<NodeId>,
         now: Instant,
     ) -> Result<Option<Instant>, NotServing> {
         let needed = (voters.len() / 2 + 1) - usize::from(voters.contains(&own));
@@ -270,7 +271,7 @@ impl Liveness {
             return Ok(None);
         };
         // Each voter's end of the session, and whether it can call this node.
-        let session = |voter: &i32| match self.links.get(voter) {
+        let session = |voter: &NodeId| match self.links.get(voter) {
             Some(link) => (link.answered_at + self.timeout, !link.answer.cannot_call),
             None => (now + self.timeout, true),
         };
@@ -315,7 +316,7 @@ mod tests {
     /// Returns node 1, which has called the nodes 2 to 4 since `start`.
     fn node(start: Instant) -> Liveness {
         let mut liveness = Liveness::new(TIMEOUT);
-        liveness.watch(&[2, 3, 4].into(), start);
+        liveness.watch(&[NodeId(2), NodeId(3), NodeId(4)].into(), start);
         liveness
     }
 
@@ -323,18 +324,27 @@ mod tests {
     fn the_majority_lasts_while_most_voters_answer() {
         let start = Instant::now();
         let (mut node, later) = (node(start), start + TIMEOUT);
-        let until = |node: &Liveness, now| node.majority_until(1, &[1, 2, 3].into(), now);
+        let until = |node: &Liveness, now| {
+            node.majority_until(NodeId(1), &[NodeId(1), NodeId(2), NodeId(3)].into(), now)
+        };
         assert_eq!(until(&node, start), Ok(Some(later)));
-        node.on_answer(4, Some(WELL), later, later);
+        node.on_answer(NodeId(4), Some(WELL), later, later);
         assert_eq!(
             until(&node, later),
             Err(NotServing::NoAnswers),
             "node 4 does not vote"
         );
-        node.on_answer(2, Some(WELL), later, later);
+        node.on_answer(NodeId(2), Some(WELL), later, later);
         assert_eq!(until(&node, later), Ok(Some(later + TIMEOUT)));
-        assert_eq!(node.majority_until(1, &[1].into(), later), Ok(None));
-        let as_learner = node.majority_until(1, &[2, 3, 5].into(), later + TIMEOUT);
+        assert_eq!(
+            node.majority_until(NodeId(1), &[NodeId(1)].into(), later),
+            Ok(None)
+        );
+        let as_learner = node.majority_until(
+            NodeId(1),
+            &[NodeId(2), NodeId(3), NodeId(5)].into(),
+            later + TIMEOUT,
+        );
         assert_eq!(as_learner, Err(NotServing::NoAnswers));
     }
 
@@ -350,8 +360,11 @@ mod tests {
                 controller: Some(state),
                 ..WELL
             };
-            node.on_answer(2, Some(answer), later, later);
-            assert_eq!(node.majority_until(1, &[2, 3, 4].into(), later), expected);
+            node.on_answer(NodeId(2), Some(answer), later, later);
+            assert_eq!(
+                node.majority_until(NodeId(1), &[NodeId(2), NodeId(3), NodeId(4)].into(), later),
+                expected
+            );
         }
     }
 
@@ -359,8 +372,12 @@ mod tests {
     fn an_answer_that_has_waited_during_a_pause_renews_nothing() {
         let start = Instant::now();
         let (mut node, resumed) = (node(start), start + 5 * TIMEOUT);
-        node.on_answer(2, Some(WELL), start, resumed);
-        let until = node.majority_until(1, &[1, 2, 3].into(), resumed);
+        node.on_answer(NodeId(2), Some(WELL), start, resumed);
+        let until = node.majority_until(
+            NodeId(1),
+            &[NodeId(1), NodeId(2), NodeId(3)].into(),
+            resumed,
+        );
         assert_eq!(until, Err(NotServing::NoAnswers));
     }
 
@@ -372,12 +389,17 @@ mod tests {
             cannot_call: true,
             ..WELL
         };
-        let until = |node: &Liveness| node.majority_until(1, &[1, 2, 3].into(), now);
-        node.on_answer(2, Some(one_way), now, now);
+        let until = |node: &Liveness| {
+            node.majority_until(NodeId(1), &[NodeId(1), NodeId(2), NodeId(3)].into(), now)
+        };
+        node.on_answer(NodeId(2), Some(one_way), now, now);
         assert!(until(&node).is_ok());
-        node.on_answer(3, Some(one_way), now, now);
+        node.on_answer(NodeId(3), Some(one_way), now, now);
         assert_eq!(until(&node), Err(NotServing::NotCallable));
-        assert_eq!(node.disconnected(TIMEOUT, now), [2, 3].into());
+        assert_eq!(
+            node.disconnected(TIMEOUT, now),
+            [NodeId(2), NodeId(3)].into()
+        );
         assert_eq!(node.unanswered(now), [].into());
     }
 
@@ -390,9 +412,9 @@ mod tests {
             excluded: Some(Excluded::Fenced),
             ..WELL
         };
-        node.on_answer(2, Some(fenced(10)), now, now);
-        node.on_answer(3, Some(fenced(7)), now, now);
-        node.on_answer(2, Some(WELL), now, now);
+        node.on_answer(NodeId(2), Some(fenced(10)), now, now);
+        node.on_answer(NodeId(3), Some(fenced(7)), now, now);
+        node.on_answer(NodeId(2), Some(WELL), now, now);
         assert_eq!(node.outdates(9), Some(Excluded::Fenced));
         assert_eq!(node.outdates(10), None);
     }
@@ -402,7 +424,12 @@ mod tests {
         let now = Instant::now();
         let mut node = node(now);
         let mut shortest_after = |millis| {
-            node.on_answer(2, Some(WELL), now, now + Duration::from_millis(millis));
+            node.on_answer(
+                NodeId(2),
+                Some(WELL),
+                now,
+                now + Duration::from_millis(millis),
+            );
             let shortest = node.round_trips().next();
             shortest.map(|(_, time)| time.as_millis())
         };

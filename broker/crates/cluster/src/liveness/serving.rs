@@ -4,6 +4,7 @@
 
 use std::time::Duration;
 
+use common::units::NodeId;
 use metadata::{Image, Metadata};
 use partition::Registry;
 use scheduler::{Clock, SystemClock};
@@ -53,7 +54,7 @@ impl ClusterMember {
         let (controller, voters) = (metadata.quorum().leader, metadata.voting_nodes());
         let is_stalled = self.controller_state(metadata) == Some(ControllerState::Stalled);
         let (liveness, now) = (self.liveness.lock(), Instant::now());
-        controller >= 0
+        controller != NodeId::NONE
             && !is_stalled
             && !liveness.is_stalled(controller)
             && !liveness.unanswered(now).contains(&controller)
@@ -98,7 +99,7 @@ impl ClusterMember {
     }
 
     /// Returns the answer to a heartbeat of a start of another node.
-    pub(crate) fn answer_heartbeat(&self, node: i32, broker_epoch: i64) -> HeartbeatAnswer {
+    pub(crate) fn answer_heartbeat(&self, node: NodeId, broker_epoch: i64) -> HeartbeatAnswer {
         let Ok(metadata) = self.metadata() else {
             return HeartbeatAnswer::default();
         };
@@ -180,7 +181,7 @@ impl ClusterMember {
 }
 
 /// Returns why the metadata does not let a start of a node serve clients.
-fn excluded(image: &Image, node: i32, broker_epoch: i64) -> Option<Excluded> {
+fn excluded(image: &Image, node: NodeId, broker_epoch: i64) -> Option<Excluded> {
     let member = image.brokers.get(&node).and_then(|b| b.member.as_ref());
     match member {
         Some(member) if member.broker_epoch <= broker_epoch => {
@@ -196,10 +197,10 @@ mod tests {
 
     #[test]
     fn fenced_removed_and_replaced_nodes_are_excluded() {
-        let image = Image::of_three_nodes(&[2]);
-        assert_eq!(excluded(&image, 1, 1), None);
-        assert_eq!(excluded(&image, 2, 2), Some(Excluded::Fenced));
-        assert_eq!(excluded(&image, 4, 4), Some(Excluded::Removed));
-        assert_eq!(excluded(&image, 3, 2), Some(Excluded::Removed));
+        let image = Image::of_three_nodes(&[NodeId(2)]);
+        assert_eq!(excluded(&image, NodeId(1), 1), None);
+        assert_eq!(excluded(&image, NodeId(2), 2), Some(Excluded::Fenced));
+        assert_eq!(excluded(&image, NodeId(4), 4), Some(Excluded::Removed));
+        assert_eq!(excluded(&image, NodeId(3), 2), Some(Excluded::Removed));
     }
 }

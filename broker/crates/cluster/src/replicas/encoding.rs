@@ -167,6 +167,8 @@ fn compact(head: &impl Serialize, body: Bytes) -> Result<Payload, String> {
 
 #[cfg(test)]
 mod tests {
+    use common::units::NodeId;
+
     use std::time::Duration;
 
     use common::units::{LeaderEpoch, Offset, TopicId};
@@ -221,7 +223,7 @@ mod tests {
     #[test]
     fn the_compact_calls_of_level_2_keep_their_bytes() {
         let request = FetchRequest {
-            node: 2,
+            node: NodeId(2),
             broker_epoch: 3,
             leader_epoch: 4,
             number: 5,
@@ -252,7 +254,7 @@ mod tests {
             topic: TOPIC,
             partition: 1,
             ack: Ack {
-                node: 2,
+                node: NodeId(2),
                 broker_epoch: 3,
                 leader_epoch: 4,
                 acked_end: 5,

@@ -379,7 +379,7 @@ impl ReplicaFetcher {
                     self.registry.forget_lost(&self.replica, Offset(to))?;
                     Ok(log.truncate(Offset(to), self.registry.now().0)?)
                 })?;
-                info!(%topic, partition = index, from = offsets.log_end, to = truncated.log_end.0, leader = self.replica.leader, epoch = epoch.0,
+                info!(%topic, partition = index, from = offsets.log_end, to = truncated.log_end.0, leader = self.replica.leader.map(|node| node.0), epoch = epoch.0,
                     kept_in = "meta/truncated-*.bytes", "removed records that the new leader does not have");
             }
             Step::Diverged => {

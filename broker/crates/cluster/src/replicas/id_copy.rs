@@ -61,7 +61,11 @@ impl ReplicaManager {
             if replica.preparation.has_copied_ids() || silent.contains(&replica.leader) {
                 continue;
             }
-            let (topic, partition, leader) = (&*replica.topic, replica.key.index, replica.leader);
+            let (topic, partition, leader) = (
+                &*replica.topic,
+                replica.key.index,
+                replica.leader.map(|node| node.0),
+            );
             let error = match self.copy_ids_of(&replica).await {
                 Ok(ids) => {
                     info!(
@@ -78,7 +82,7 @@ impl ReplicaManager {
             };
             run_in_place(|| self.registry.discard_id_copy());
             if !matches!(error.downcast_ref(), None | Some(CallError::Failed(_))) {
-                silent.insert(leader);
+                silent.insert(replica.leader);
             }
             let (now, problem) = (Instant::now(), format!("{error:#}"));
             let mut warn_at = failed

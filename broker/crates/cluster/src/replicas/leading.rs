@@ -4,7 +4,7 @@ use std::{cmp::Reverse, collections::BTreeMap, ops::ControlFlow, sync::Arc, time
 
 use common::{
     blocking,
-    units::{LeaderEpoch, Offset},
+    units::{LeaderEpoch, NodeId, Offset},
 };
 use parking_lot::{Mutex, MutexGuard};
 use partition::{OffsetAndEpoch, Partition};
@@ -55,15 +55,15 @@ struct State {
     /// Records of clients are refused up to this time, because another epoch is about to begin.
     leaving_until: Option<Instant>,
     /// The offset from which each replica last got units.
-    sent_from: BTreeMap<i32, Offset>,
+    sent_from: BTreeMap<NodeId, Offset>,
     /// The size of the responses to each replica that has had to catch up.
-    response_sizes: BTreeMap<i32, ResponseSize>,
+    response_sizes: BTreeMap<NodeId, ResponseSize>,
 }
 
 impl LedPartition {
     /// Begins to lead. `started` is the time from which all partitions count.
     pub(super) fn new(
-        node: i32,
+        node: NodeId,
         partition: Arc<Partition>,
         rules: &ConfiguredPartition,
         lag_max: Duration,
@@ -175,7 +175,7 @@ impl LedPartition {
     }
 
     /// See [`InSyncReplicas::waited_at_end`].
-    pub(super) fn waited_at_end(&self, node: i32, end: Offset) {
+    pub(super) fn waited_at_end(&self, node: NodeId, end: Offset) {
         let now = millis(self.started);
         self.state().replicas.waited_at_end(node, end.0, now);
     }
@@ -192,7 +192,7 @@ impl LedPartition {
     }
 
     /// Notes that a replica gets units from this offset on. Returns whether it has got them before.
-    pub(super) fn note_sent(&self, node: i32, from: Offset) -> bool {
+    pub(super) fn note_sent(&self, node: NodeId, from: Offset) -> bool {
         self.state().sent_from.insert(node, from) >= Some(from)
     }
 
@@ -262,7 +262,7 @@ impl LedPartition {
     }
 
     /// Returns whether producers wait for a replica that is not in sync: it is about to join, or too few others are in sync.
-    pub(super) fn waits_for(&self, node: i32, nodes: &Nodes) -> bool {
+    pub(super) fn waits_for(&self, node: NodeId, nodes: &Nodes) -> bool {
         let is_joining = self.state().replicas.is_joining(node);
         is_joining || self.is_stalled(nodes)
     }
@@ -274,13 +274,13 @@ impl LedPartition {
     }
 
     /// Sorts replicas so that those with the most records come first.
-    pub(super) fn sort_by_progress(&self, replicas: &mut [i32]) {
+    pub(super) fn sort_by_progress(&self, replicas: &mut [NodeId]) {
         let state = self.state();
         replicas.sort_by_key(|node| Reverse(state.replicas.synced_by(*node)));
     }
 
     /// Returns the replicas that lack records, each with their number.
-    pub(super) fn behind(&self, rules: &ConfiguredPartition) -> Vec<(i32, i64)> {
+    pub(super) fn behind(&self, rules: &ConfiguredPartition) -> Vec<(NodeId, i64)> {
         let state = self.state();
         let log_end = self.partition.offsets().log_end.0;
         let others = rules.replicas.iter().copied();

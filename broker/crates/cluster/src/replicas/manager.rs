@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use common::units::{Offset, PartitionKey, TopicId};
+use common::units::{NodeId, Offset, PartitionKey, TopicId};
 use futures::future::BoxFuture;
 use metadata::{Image, Metadata, PartitionState};
 use parking_lot::{Mutex, RwLock};
@@ -47,7 +47,7 @@ struct Copying {
 /// Copies partitions to and from other nodes.
 #[derive(Debug)]
 pub struct ReplicaManager {
-    node: i32,
+    node: NodeId,
     pub(super) metadata: Metadata,
     pub(super) registry: Arc<Registry>,
     pub(super) peers: Arc<Peers>,
@@ -63,7 +63,7 @@ pub struct ReplicaManager {
     /// The version of the metadata whose partitions `led` has.
     pub(super) led_version: watch::Sender<u64>,
     copying: Mutex<HashMap<PartitionKey, Copying>>,
-    delaying_nodes: Mutex<BTreeSet<i32>>,
+    delaying_nodes: Mutex<BTreeSet<NodeId>>,
     /// Notified when an ISR may have to change.
     isr_may_change: Notify,
     /// Whether this node is stopping, and has waited for its records as long as it can.
@@ -257,16 +257,16 @@ impl ReplicaManager {
     }
 
     /// Returns the id of this node.
-    pub fn node(&self) -> i32 {
+    pub fn node(&self) -> NodeId {
         self.node
     }
 
     /// Returns the leader epochs of this node's partitions that another node can lead, each with that node. They are those of the metadata: a
     /// partition takes records before `led` has it. In the `uncommitted` epochs, of equally good nodes the one with the most records is chosen.
-    pub fn next_leaders(&self, uncommitted: &[LeaderEpochOf]) -> Vec<(LeaderEpochOf, i32)> {
+    pub fn next_leaders(&self, uncommitted: &[LeaderEpochOf]) -> Vec<(LeaderEpochOf, NodeId)> {
         let image = self.metadata.image();
         let nodes = image.nodes();
-        let drained: Vec<i32> = image.drained_nodes().collect();
+        let drained: Vec<NodeId> = image.drained_nodes().collect();
         let mut moving = Vec::new();
         for topic in image.topics.values() {
             let partitions = (0i32..).zip(&topic.partitions);
@@ -362,7 +362,7 @@ async fn stop(outdated: Vec<Copying>) {
 }
 
 /// Returns the node that a replica follows, and its address for other nodes.
-pub(super) fn leader_address<'a>(image: &'a Image, replica: &Replica) -> Option<(i32, &'a str)> {
+pub(super) fn leader_address<'a>(image: &'a Image, replica: &Replica) -> Option<(NodeId, &'a str)> {
     let leader = replica.leader?;
     let member = image.brokers.get(&leader)?.member.as_ref()?;
     Some((leader, &member.address))

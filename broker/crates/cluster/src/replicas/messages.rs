@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use common::units::TopicId;
+use common::units::{NodeId, TopicId};
 use replication::{
     epochs::EpochHistory,
     fetch::{Ack, FetchRefusal, FetchRequest, FetchResponse},
@@ -92,7 +92,7 @@ pub struct ReplicaBehind {
     /// The partition.
     pub partition: i32,
     /// The node of the replica.
-    pub node: i32,
+    pub node: NodeId,
     /// How many records the replica lacks.
     pub records: i64,
     /// About how many bytes these records have. Earlier releases send none.

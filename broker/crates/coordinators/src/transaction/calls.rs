@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use common::units::Producer;
+use common::units::{NodeId, Producer};
 use metadata::Metadata;
 use peers::{Kind, json};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
@@ -75,7 +75,7 @@ impl TransactionCall {
     pub async fn call<T: DeserializeOwned>(
         &self,
         metadata: &Metadata,
-        node: i32,
+        node: NodeId,
     ) -> Result<T, String> {
         let called = metadata.call_unless_fenced(node, Kind::Transaction, json(self)?, TIMEOUT);
         let response = called.await?;

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use common::units::{PartitionKey, Producer};
+use common::units::{NodeId, PartitionKey, Producer};
 use metadata::{CONSUMER_OFFSETS, Metadata};
 use partition::{Partition, Registry, Slot, firing::fire_loop::FireHandle};
 use peers::level::Level;
@@ -49,7 +49,7 @@ pub async fn write_all(
     places: Vec<TopicPartition>,
 ) -> Vec<Written> {
     let mut here = Vec::with_capacity(places.len());
-    let mut elsewhere: BTreeMap<i32, Vec<TopicPartition>> = BTreeMap::new();
+    let mut elsewhere: BTreeMap<NodeId, Vec<TopicPartition>> = BTreeMap::new();
     {
         let image = node.metadata.image();
         for place in places {

@@ -255,9 +255,11 @@ impl Round {
             let rack = rack.filter(|_| is_copied && has_rack_selector(broker));
             body.preferred_replica = state.zip(rack).and_then(|(state, rack)| {
                 nearest_replica::preferred(image, state, rack, ask.caller.listener())
+                    .map(|node| node.0)
             });
         } else if let Some(state) = state {
-            body.preferred_replica = nearest_replica::back_to_leader(image, state, broker.node_id);
+            body.preferred_replica =
+                nearest_replica::back_to_leader(image, state, broker.node_id).map(|node| node.0);
         }
         if !body.needs_action() {
             let wanted = (left, ask.upto, self.bytes == 0);
@@ -357,7 +359,7 @@ fn failed(
     if hint && version >= LEADER_HINTS {
         let index = usize::try_from(asked.index).ok();
         let known = index.and_then(|i| topic.partitions.get(i));
-        body.current_leader = known.map(|p| (p.leader_id(), p.leader_epoch));
+        body.current_leader = known.map(|p| (p.leader_id().0, p.leader_epoch));
     }
     body
 }
@@ -367,7 +369,7 @@ pub(super) fn nodes(image: &Image, listener: &str) -> Vec<NodeEndpoint> {
     let nodes = image.brokers.iter().filter_map(|(id, broker)| {
         let (host, port) = broker.address(listener)?;
         Some(NodeEndpoint {
-            id: *id,
+            id: id.0,
             host: host.into(),
             port: port.into(),
             rack: broker.rack.clone(),

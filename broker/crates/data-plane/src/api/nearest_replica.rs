@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use common::units::PartitionKey;
+use common::units::{NodeId, PartitionKey};
 use metadata::{Image, PartitionState};
 use partition::{Replica, Slot};
 use peers::level::Level;
@@ -13,7 +13,7 @@ use peers::level::Level;
 use crate::Broker;
 
 /// Returns whether a follower has all committed records, as far as the metadata says, and is not drained.
-fn may_serve(image: &Image, partition: &PartitionState, node: i32) -> bool {
+fn may_serve(image: &Image, partition: &PartitionState, node: NodeId) -> bool {
     let is_open = image.open_brokers().any(|(id, _)| id == node);
     is_open && partition.is_intact(node) && !partition.offline.contains(&node)
 }
@@ -24,8 +24,8 @@ pub(super) fn preferred(
     partition: &PartitionState,
     rack: &str,
     listener: &str,
-) -> Option<i32> {
-    let in_rack = |node: i32| {
+) -> Option<NodeId> {
+    let in_rack = |node: NodeId| {
         image
             .brokers
             .get(&node)
@@ -35,7 +35,7 @@ pub(super) fn preferred(
     if image.level < Level::MAINTENANCE || in_rack(partition.leader_id()).is_some() {
         return None;
     }
-    let can_serve = |node: &i32| {
+    let can_serve = |node: &NodeId| {
         in_rack(*node).is_some_and(|broker| broker.address(listener).is_some())
             && may_serve(image, partition, *node)
     };
@@ -43,7 +43,11 @@ pub(super) fn preferred(
 }
 
 /// Returns the leader, if this follower must send its consumers back. After an error without a new leader epoch, franz-go would stay here.
-pub(super) fn back_to_leader(image: &Image, partition: &PartitionState, node: i32) -> Option<i32> {
+pub(super) fn back_to_leader(
+    image: &Image,
+    partition: &PartitionState,
+    node: NodeId,
+) -> Option<NodeId> {
     (!may_serve(image, partition, node)).then_some(partition.leader_id())
 }
 
@@ -64,20 +68,23 @@ mod tests {
 
     #[test]
     fn a_consumer_is_sent_to_a_live_follower_in_sync_in_its_rack() {
-        let mut image = Image::of_three_nodes(&[3]);
+        let mut image = Image::of_three_nodes(&[NodeId(3)]);
         for (id, broker) in &mut image.brokers {
             broker.rack = Some(format!("r{id}"));
         }
-        let mut partition = PartitionState::new(vec![1, 2, 3]);
+        let mut partition = PartitionState::new(vec![NodeId(1), NodeId(2), NodeId(3)]);
         assert_eq!(preferred(&image, &partition, "r2", "PLAINTEXT"), None);
         image.level = Level::MAINTENANCE;
         let chosen =
             ["r1", "r2", "r3", "r4"].map(|rack| preferred(&image, &partition, rack, "PLAINTEXT"));
-        assert_eq!(chosen, [None, Some(2), None, None]);
+        assert_eq!(chosen, [None, Some(NodeId(2)), None, None]);
         assert_eq!(preferred(&image, &partition, "r2", "SSL"), None);
-        assert_eq!(back_to_leader(&image, &partition, 2), None);
-        partition.isr = vec![1, 3];
-        assert_eq!(back_to_leader(&image, &partition, 2), Some(1));
+        assert_eq!(back_to_leader(&image, &partition, NodeId(2)), None);
+        partition.isr = vec![NodeId(1), NodeId(3)];
+        assert_eq!(
+            back_to_leader(&image, &partition, NodeId(2)),
+            Some(NodeId(1))
+        );
         assert_eq!(preferred(&image, &partition, "r2", "PLAINTEXT"), None);
     }
 }

@@ -155,6 +155,8 @@ fn partitions_of(image: &Image, topic: &str) -> usize {
 
 #[cfg(test)]
 mod tests {
+    use common::units::NodeId;
+
     use common::units::TopicId;
     use metadata::Command;
 
@@ -167,7 +169,7 @@ mod tests {
         image.apply(Command::CreateTopic {
             name: name.into(),
             topic_id: TopicId::from_u128(1),
-            assignments: vec![vec![1]; partitions],
+            assignments: vec![vec![NodeId(1)]; partitions],
             configs: BTreeMap::new(),
             level: image.level_of_new_topic(),
         });

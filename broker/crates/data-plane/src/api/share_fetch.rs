@@ -283,7 +283,7 @@ impl Exchange {
             }) {
                 let state = image.partition((key.topic, key.index));
                 result.leader =
-                    Some(state.map_or((-1, -1), |state| (state.leader_id(), state.leader_epoch)));
+                    Some(state.map_or((-1, -1), |state| (state.leader_id().0, state.leader_epoch)));
                 if self.response.nodes.is_empty() {
                     self.response.nodes = fetch::nodes(&image, self.caller.listener());
                 }

@@ -2,6 +2,7 @@
 
 use std::{collections::HashMap, time::Duration};
 
+use common::units::NodeId;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
@@ -16,7 +17,7 @@ const CLAIM_DURATION: Duration = Duration::from_secs(1);
 pub(crate) struct Claim {
     /// The number of members that have closed without answering its suspect.
     pub(super) closes: u8,
-    pub(super) node: i32,
+    pub(super) node: NodeId,
 }
 
 /// The result of a claim.
@@ -58,7 +59,7 @@ impl Claims {
     }
 
     /// Returns the node that has claimed a member.
-    pub(super) fn node_of(&self, member: &MemberKey) -> Option<i32> {
+    pub(super) fn node_of(&self, member: &MemberKey) -> Option<NodeId> {
         let granted = *self.0.lock().get(member)?;
         (granted.until > Instant::now()).then_some(granted.claim.node)
     }
@@ -72,12 +73,20 @@ mod tests {
     async fn the_greatest_claim_wins_until_it_ends_or_its_node_lowers_it() {
         let claims = Claims::default();
         let member = MemberKey::new("group", "member");
-        let request = |(closes, node)| claims.request(&member, Claim { closes, node });
+        let request = |(closes, node)| {
+            claims.request(
+                &member,
+                Claim {
+                    closes,
+                    node: NodeId(node),
+                },
+            )
+        };
         assert_eq!(
             [(2, 2), (2, 1), (3, 1), (2, 2), (2, 1), (2, 2)].map(request),
             [Granted, Refused, Granted, Refused, Granted, Granted]
         );
-        assert_eq!(claims.node_of(&member), Some(2));
+        assert_eq!(claims.node_of(&member), Some(NodeId(2)));
         tokio::time::advance(CLAIM_DURATION).await;
         assert_eq!(claims.node_of(&member), None);
         assert_eq!(request((2, 1)), Granted);

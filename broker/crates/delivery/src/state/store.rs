@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use common::units::{PartitionKey, TopicId};
+use common::units::{NodeId, PartitionKey, TopicId};
 use coordinators::{
     Coordinator, CoordinatorOptions,
     group::{Groups, Refused},
@@ -171,7 +171,7 @@ impl StateStore {
         let shards = topic.map_or(&[][..], |topic| &topic.partitions);
         let leaders = shards.iter().map(metadata::PartitionState::leader_id);
         let others: BTreeSet<_> = leaders
-            .filter(|node| *node >= 0 && *node != self.registry.node_id())
+            .filter(|node| *node != NodeId::NONE && *node != self.registry.node_id())
             .collect();
         let calls = others
             .iter()
@@ -224,7 +224,7 @@ impl StateStore {
     /// Calls another node; `None` if that fails.
     pub(crate) async fn call_node<R: DeserializeOwned>(
         &self,
-        node: i32,
+        node: NodeId,
         kind: Kind,
         request: &impl Serialize,
     ) -> Option<R> {
@@ -233,8 +233,8 @@ impl StateStore {
             .metadata
             .call_unless_fenced(node, kind, payload, TIMEOUT)
             .await;
-        let response =
-            response.inspect_err(|why| debug!(node, why, "a call for a share group has failed"));
+        let response = response
+            .inspect_err(|why| debug!(node = node.0, why, "a call for a share group has failed"));
         postcard::from_bytes(&response.ok()?).ok()
     }
 

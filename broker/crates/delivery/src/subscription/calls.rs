@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use common::units::NodeId;
 use coordinators::{group::Refused, node_of};
 use kafka_compat::protocol::error::ResponseError as Kafka;
 use metadata::CONSUMER_OFFSETS;
@@ -63,7 +64,7 @@ impl SharePartitions {
     }
 
     /// Calls a leader; `None` if it does not respond.
-    pub(super) async fn poll(self: &Arc<Self>, node: i32, poll: Poll) -> Option<Polled> {
+    pub(super) async fn poll(self: &Arc<Self>, node: NodeId, poll: Poll) -> Option<Polled> {
         if node == self.context.store.registry.node_id() {
             return self.poll_here(&poll).await;
         }
@@ -74,7 +75,7 @@ impl SharePartitions {
     }
 
     /// Lets a leader release records; `None` if it does not respond.
-    pub(super) async fn release_unsent(&self, node: i32, unsent: &Unsent) -> Option<()> {
+    pub(super) async fn release_unsent(&self, node: NodeId, unsent: &Unsent) -> Option<()> {
         let store = &self.context.store;
         if node == store.registry.node_id() {
             unsent.release(self);

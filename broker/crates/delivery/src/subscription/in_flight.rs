@@ -4,7 +4,7 @@
 
 use std::{collections::BTreeMap, ops::Range, sync::Arc};
 
-use common::units::TopicId;
+use common::units::{NodeId, TopicId};
 use serde::{Deserialize, Serialize};
 use tokio::{
     sync::OwnedSemaphorePermit,
@@ -32,14 +32,14 @@ pub(super) struct Unsent {
 #[derive(Debug)]
 pub struct InFlight {
     shares: Arc<SharePartitions>,
-    leader: i32,
+    leader: NodeId,
     unsent: Unsent,
     /// Delays the next acquisition.
     pub(super) turn: Arc<OwnedSemaphorePermit>,
 }
 
 impl InFlight {
-    pub(super) fn new(member: &Member, leader: i32, turn: OwnedSemaphorePermit) -> Self {
+    pub(super) fn new(member: &Member, leader: NodeId, turn: OwnedSemaphorePermit) -> Self {
         // The second half of a UUID is never 0.
         let holder = Holder {
             member: member.number,

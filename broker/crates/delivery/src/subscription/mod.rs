@@ -21,6 +21,7 @@ use std::{
     time::Duration,
 };
 
+use common::units::NodeId;
 use coordinators::group::Refused;
 use futures::{StreamExt, future::join_all, stream::FuturesUnordered};
 use kafka_compat::protocol::error::ResponseError as Kafka;
@@ -96,7 +97,7 @@ impl Subscription {
     }
 
     /// Lets a leader load its windows, so that a new group gets the records that are produced after the join.
-    async fn load(&self, node: i32) {
+    async fn load(&self, node: NodeId) {
         let shares = &self.member.shares;
         while shares.poll(node, self.first_poll()).await.is_none() {
             sleep(RETRY_AFTER).await;
@@ -165,14 +166,14 @@ impl Subscription {
         }
     }
 
-    fn leaders(&self) -> Option<BTreeSet<i32>> {
+    fn leaders(&self) -> Option<BTreeSet<NodeId>> {
         let image = self.member.shares.context.store.metadata.image();
         let partitions = &image.topic_by_id(self.member.subscriber.topic)?.partitions;
         Some(
             partitions
                 .iter()
                 .map(metadata::PartitionState::leader_id)
-                .filter(|node| *node >= 0)
+                .filter(|node| *node != NodeId::NONE)
                 .collect(),
         )
     }
@@ -180,7 +181,7 @@ impl Subscription {
     /// Polls a node, and has a credit for each lock there. Returns `None` when the node leads no partition of the topic.
     async fn poll<T>(
         &self,
-        node: i32,
+        node: NodeId,
         sender: &mpsc::Sender<T>,
         wrap: &impl Fn(Vec<Locked>, InFlight) -> T,
     ) -> Option<Ended> {
@@ -250,7 +251,7 @@ impl Subscription {
     /// Acquires records for `free` credits. The call outlasts the stream, so that a release cannot overtake it.
     async fn acquire(
         &self,
-        node: i32,
+        node: NodeId,
         last: &Poll,
         free: usize,
         turn: OwnedSemaphorePermit,
@@ -267,7 +268,7 @@ impl Subscription {
         self.member.shares.runtime.spawn(call).await.ok()
     }
 
-    fn is_leader(&self, node: i32) -> bool {
+    fn is_leader(&self, node: NodeId) -> bool {
         self.leaders()
             .is_some_and(|leaders| leaders.contains(&node))
     }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use common::units::NodeId;
 use metadata::Image;
 use peers::level::Level;
 use settings::{OF_CONTROLLER, SettingValues, join_address};
@@ -14,7 +15,7 @@ pub(super) fn problems(image: &Image, reports: &Reports) -> Vec<Problem> {
     let mut found = differing_settings(image, reports);
     found.extend(set_for_one_node(image));
     found.extend(shared_addresses(image));
-    let level_of = |node: &i32| reports.get(node)?.as_ref().ok().map(|report| report.level);
+    let level_of = |node: &NodeId| reports.get(node)?.as_ref().ok().map(|report| report.level);
     let lowest = image.brokers.keys().map(level_of).min().flatten();
     if let Some(lowest) = lowest.filter(|lowest| *lowest > image.level && image.has_members()) {
         let why = format!(
@@ -41,7 +42,7 @@ fn set_for_one_node(image: &Image) -> impl Iterator<Item = Problem> {
 
 /// Returns the addresses that several live nodes advertise. Calls for one of them reach another.
 fn shared_addresses(image: &Image) -> impl Iterator<Item = Problem> {
-    let mut advertised: BTreeMap<_, Vec<i32>> = BTreeMap::new();
+    let mut advertised: BTreeMap<_, Vec<NodeId>> = BTreeMap::new();
     for (node, broker) in image.live_brokers() {
         let Some(member) = &broker.member else {
             continue;
@@ -98,7 +99,7 @@ pub fn check_upgrade(image: &Image, reports: &Reports) -> Result<SettingValues, 
 
 /// Returns a problem for each setting of which nodes have different values. A node without a report counts with the values that it has declared.
 fn differing_settings(image: &Image, reports: &Reports) -> Vec<Problem> {
-    let mut settings: BTreeMap<&str, BTreeMap<&str, Vec<i32>>> = BTreeMap::new();
+    let mut settings: BTreeMap<&str, BTreeMap<&str, Vec<NodeId>>> = BTreeMap::new();
     for node in image.brokers.keys() {
         let files = match reports.get(node) {
             Some(Ok(report)) => [Some(&report.shared_settings), Some(&report.own_settings)],
@@ -129,7 +130,7 @@ fn differing_settings(image: &Image, reports: &Reports) -> Vec<Problem> {
     problems.collect()
 }
 
-fn describe(value: &str, nodes: &[i32]) -> String {
+fn describe(value: &str, nodes: &[NodeId]) -> String {
     let value = if value.is_empty() { "not set" } else { value };
     let noun = if nodes.len() == 1 { "node" } else { "nodes" };
     let nodes: Vec<String> = nodes.iter().map(ToString::to_string).collect();
@@ -157,14 +158,20 @@ mod tests {
 
     /// Returns the reports of two nodes with default settings, and this one of node 3.
     fn reports(third: Result<NodeReport, NoReport>) -> Reports {
-        Reports::from([(1, Ok(report(&[]))), (2, Ok(report(&[]))), (3, third)])
+        Reports::from([
+            (NodeId(1), Ok(report(&[]))),
+            (NodeId(2), Ok(report(&[]))),
+            (NodeId(3), third),
+        ])
     }
 
     #[test]
     fn an_address_of_two_nodes_is_reported() {
         let mut image = Image::of_three_nodes(&[]);
         assert_eq!(shared_addresses(&image).count(), 0);
-        image.brokers.insert(3, image.brokers[&2].clone());
+        image
+            .brokers
+            .insert(NodeId(3), image.brokers[&NodeId(2)].clone());
         let found: Vec<_> = shared_addresses(&image).map(|p| p.to_string()).collect();
         assert_eq!(found.len(), 2);
         assert!(found[0].contains("on nodes 2, 3"), "{found:?}");
@@ -227,7 +234,7 @@ mod tests {
 
     #[test]
     fn a_lost_node_that_keeps_a_value_from_being_agreed_is_named() {
-        let mut image = Image::of_three_nodes(&[3]);
+        let mut image = Image::of_three_nodes(&[NodeId(3)]);
         image.apply(Command::RaiseLevel {
             level: Level::LATEST,
             settings: report(&["log.retention.ms=-1"]).shared_settings,

@@ -9,7 +9,7 @@ use cluster::{
     ComparisonNeeded, UnjoinedNode,
     layout::{first_without_leader, without_node},
 };
-use common::units::TopicId;
+use common::units::{NodeId, TopicId};
 use metadata::{Image, PartitionState, Topic};
 use replication::partition::{ConfiguredPartition, Nodes};
 
@@ -23,14 +23,14 @@ use crate::report::{ClockDoubt, NoReport, NodeReport, Reports};
 const REPLICAS_SHOWN_MAX: usize = 5;
 
 /// How many records replicas lack, by topic, partition and node.
-type Behind = BTreeMap<(TopicId, i32, i32), i64>;
+type Behind = BTreeMap<(TopicId, i32, NodeId), i64>;
 
 /// Returns the problems of the whole cluster, the most severe first.
 pub fn problems_of_cluster(
     image: &Image,
     reports: Reports,
     unjoined_nodes: Vec<UnjoinedNode>,
-    lagging: &BTreeSet<i32>,
+    lagging: &BTreeSet<NodeId>,
 ) -> Vec<Problem> {
     let mut behind = Behind::new();
     for replica in reports.values().flatten().flat_map(|r| &r.behind) {
@@ -113,7 +113,7 @@ fn paused_deliveries(reports: &Reports) -> Option<Problem> {
     let paused = answers
         .clone()
         .filter(|(_, report)| report.deliveries_paused);
-    let paused: Vec<i32> = paused.map(|(node, _)| node).collect();
+    let paused: Vec<NodeId> = paused.map(|(node, _)| node).collect();
     let why = match paused.len() {
         0 => return None,
         count if count == answers.count() => {
@@ -129,7 +129,7 @@ fn paused_deliveries(reports: &Reports) -> Option<Problem> {
 
 /// Replaces many replicas of a node that are not in sync by one problem: the node has just started.
 fn count_replicas(found: &mut Vec<Problem>) {
-    let mut counts: BTreeMap<i32, usize> = BTreeMap::new();
+    let mut counts: BTreeMap<NodeId, usize> = BTreeMap::new();
     let is_behind = |problem: &Problem| problem.reason == Reason::NotInSync;
     for node in found.iter().filter(|p| is_behind(p)).filter_map(|p| p.node) {
         *counts.entry(node).or_default() += 1;
@@ -192,7 +192,7 @@ fn of_single_nodes(reports: Reports, known: &[Problem]) -> Vec<Problem> {
 }
 
 /// Returns whether a leader waits for message ids of this node.
-fn has_awaited_ids(image: &Image, node: i32) -> bool {
+fn has_awaited_ids(image: &Image, node: NodeId) -> bool {
     image.topics.values().any(|topic| {
         let mut marked = topic
             .partitions
@@ -213,7 +213,7 @@ fn lost_nodes(image: &Image, reports: &Reports) -> Vec<Problem> {
             && first_without_leader(image, node).is_none()
             && !has_awaited_ids(image, node)
     };
-    let problem = |(id, broker): (&i32, &metadata::Broker)| {
+    let problem = |(id, broker): (&NodeId, &metadata::Broker)| {
         let is_fenced = broker.member.as_ref().is_some_and(|member| member.fenced);
         let address = format!("{}:{}", broker.host, broker.port);
         let why = match reports.get(id) {
@@ -258,7 +258,7 @@ pub fn why_no_leader(
 }
 
 /// Returns why the only live replica in sync does not lead. `others` are those that are away.
-fn why_not_compared(node: i32, others: &str, needed: Option<ComparisonNeeded>) -> String {
+fn why_not_compared(node: NodeId, others: &str, needed: Option<ComparisonNeeded>) -> String {
     let next = match needed {
         Some(ComparisonNeeded::Starting(other)) => {
             format!(
@@ -324,9 +324,9 @@ impl Cluster<'_> {
         }
         found.extend(lacking_ids(&rules, &live, &name));
         let lacks =
-            |node: &i32| !live.contains(node) && partition.replicas_before_move().contains(node);
+            |node: &NodeId| !live.contains(node) && partition.replicas_before_move().contains(node);
         // The replicas of lost nodes are reported with their node.
-        let is_live = |node: &i32| self.nodes.get(node).is_some_and(|node| !node.fenced);
+        let is_live = |node: &NodeId| self.nodes.get(node).is_some_and(|node| !node.fenced);
         for node in &partition.replicas {
             if lacks(node) && is_live(node) {
                 let records = self.behind.get(&(topic.id, index, *node));
@@ -347,9 +347,9 @@ impl Cluster<'_> {
 }
 
 /// Returns the replicas that are `in_sync`, and wait for message ids. A move reports the followers that it adds.
-fn lacking_ids(partition: &ConfiguredPartition, in_sync: &[i32], name: &str) -> Vec<Problem> {
+fn lacking_ids(partition: &ConfiguredPartition, in_sync: &[NodeId], name: &str) -> Vec<Problem> {
     let waiting = in_sync.iter().filter(|node| partition.awaits_ids(**node));
-    let problem_of = |node: &i32| {
+    let problem_of = |node: &NodeId| {
         let (reason, why) = if partition.leader == Some(*node) {
             let sources = list(&partition.id_sources(*node).collect::<Vec<_>>());
             let why = format!(
@@ -377,7 +377,7 @@ fn replicas(count: usize) -> String {
     }
 }
 
-fn list(nodes: &[i32]) -> String {
+fn list(nodes: &[NodeId]) -> String {
     let nodes: Vec<String> = nodes.iter().map(ToString::to_string).collect();
     nodes.join(" or ")
 }
@@ -390,8 +390,8 @@ mod tests {
     use super::*;
 
     /// Returns three nodes, of which the last is lost, and topics with these replicas.
-    fn image(topics: &[(&str, Vec<i32>)]) -> Image {
-        let mut image = Image::of_three_nodes(&[3]);
+    fn image(topics: &[(&str, Vec<NodeId>)]) -> Image {
+        let mut image = Image::of_three_nodes(&[NodeId(3)]);
         for ((name, replicas), id) in topics.iter().zip(1..) {
             image.apply(Command::CreateTopic {
                 level: peers::level::Level::FIRST,
@@ -413,10 +413,10 @@ mod tests {
     #[test]
     fn a_lost_node_and_what_follows_from_it_are_reported() {
         let image = image(&[
-            ("alone", vec![3]),
-            ("one", vec![1]),
-            ("three", vec![1, 2, 3]),
-            ("two", vec![2, 3]),
+            ("alone", vec![NodeId(3)]),
+            ("one", vec![NodeId(1)]),
+            ("three", vec![NodeId(1), NodeId(2), NodeId(3)]),
+            ("two", vec![NodeId(2), NodeId(3)]),
         ]);
         let subject = |reason, name: &str| (reason, name.to_owned());
         let expected = [
@@ -431,28 +431,28 @@ mod tests {
 
     #[test]
     fn members_that_do_not_keep_up_do_not_count_as_in_sync() {
-        let image = image(&[("t", vec![1, 2])]);
+        let image = image(&[("t", vec![NodeId(1), NodeId(2)])]);
         let report = NodeReport {
             stalled: [(image.topics["t"].id, 0)].into(),
             ..NodeReport::default()
         };
         let stalled = (Reason::UnderMinIsr, "t-0".to_owned());
         assert!(!found(&image, Reports::new()).contains(&stalled));
-        assert!(found(&image, Reports::from([(1, Ok(report))])).contains(&stalled));
+        assert!(found(&image, Reports::from([(NodeId(1), Ok(report))])).contains(&stalled));
     }
 
     #[test]
     fn a_replica_that_lacks_records_is_reported_with_their_number() {
-        let mut image = image(&[("t", vec![1, 2])]);
+        let mut image = image(&[("t", vec![NodeId(1), NodeId(2)])]);
         let topic = std::sync::Arc::make_mut(image.topics.get_mut("t").unwrap());
-        topic.partitions[0].isr = vec![1];
+        topic.partitions[0].isr = vec![NodeId(1)];
         topic.configs.clear();
         let report = NodeReport {
             behind: vec![ReplicaBehind {
                 throttle: None,
                 topic: topic.id,
                 partition: 0,
-                node: 2,
+                node: NodeId(2),
                 records: 7,
                 bytes: 0,
             }],
@@ -461,15 +461,18 @@ mod tests {
         };
         let problems = problems_of_cluster(
             &image,
-            Reports::from([(1, Ok(report))]),
+            Reports::from([(NodeId(1), Ok(report))]),
             Vec::new(),
             &BTreeSet::new(),
         );
         let lacks = problems.iter().find(|p| p.reason == Reason::NotInSync);
         let lacks = lacks.unwrap();
-        assert_eq!((lacks.node, lacks.subject.as_str()), (Some(2), "t-0"));
+        assert_eq!(
+            (lacks.node, lacks.subject.as_str()),
+            (Some(NodeId(2)), "t-0")
+        );
         assert!(lacks.message.contains("7 records"), "{}", lacks.message);
         let clock = problems.iter().find(|p| p.reason == Reason::ClockDiffers);
-        assert_eq!(clock.unwrap().node, Some(1));
+        assert_eq!(clock.unwrap().node, Some(NodeId(1)));
     }
 }

@@ -1,6 +1,6 @@
 //! Finds the damaged replicas of a node, and says what happens to them.
 
-use common::units::PartitionKey;
+use common::units::{NodeId, PartitionKey};
 use data_plane::Broker;
 use metadata::{Image, PartitionState};
 use peers::level::Level;
@@ -88,7 +88,7 @@ pub(super) fn lost_ids(broker: &Broker) -> impl Iterator<Item = Problem> {
     })
 }
 
-fn next_step(image: &Image, partition: &PartitionState, node: i32) -> &'static str {
+fn next_step(image: &Image, partition: &PartitionState, node: NodeId) -> &'static str {
     let mut replicas = partition
         .replicas_before_move()
         .iter()

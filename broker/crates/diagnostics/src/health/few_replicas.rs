@@ -48,6 +48,8 @@ pub(super) fn problem_of(image: &Image, reports: &Reports, topic: &Topic) -> Opt
 
 #[cfg(test)]
 mod tests {
+    use common::units::NodeId;
+
     use std::collections::BTreeMap;
 
     use common::units::TopicId;
@@ -55,13 +57,16 @@ mod tests {
 
     use super::*;
 
-    fn reason(lost: &[i32], own: &[(&str, &str)], default_replicas: &str) -> Option<Reason> {
+    fn reason(lost: &[NodeId], own: &[(&str, &str)], default_replicas: &str) -> Option<Reason> {
         let mut image = Image::of_three_nodes(lost);
         image.apply(Command::CreateTopic {
             level: peers::level::Level::FIRST,
             name: "t".into(),
             topic_id: TopicId::from_u128(1),
-            assignments: vec![vec![1, 2, 3], vec![1, 2]],
+            assignments: vec![
+                vec![NodeId(1), NodeId(2), NodeId(3)],
+                vec![NodeId(1), NodeId(2)],
+            ],
             configs: own
                 .iter()
                 .map(|(k, v)| ((*k).into(), (*v).into()))
@@ -71,14 +76,14 @@ mod tests {
             shared_settings: BTreeMap::from([(DEFAULT_REPLICAS.into(), default_replicas.into())]),
             ..NodeReport::default()
         };
-        let reports = Reports::from([(1, Ok(report))]);
+        let reports = Reports::from([(NodeId(1), Ok(report))]);
         problem_of(&image, &reports, &image.topics["t"]).map(|problem| problem.reason)
     }
 
     #[test]
     fn two_replicas_on_three_live_nodes_are_reported_unless_they_are_chosen() {
         assert_eq!(reason(&[], &[], ""), Some(Reason::TwoReplicas));
-        assert_eq!(reason(&[3], &[], ""), None);
+        assert_eq!(reason(&[NodeId(3)], &[], ""), None);
         assert_eq!(reason(&[], &[(MIN_INSYNC, "1")], ""), None);
         assert_eq!(reason(&[], &[], "2"), None);
     }

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use cluster::{Impairment, LinkReport};
+use common::units::NodeId;
 use metadata::Image;
 
 use super::{Problem, Reason, problem};
@@ -16,18 +17,18 @@ const RAISE_TIMEOUT: &str =
 pub fn problems_of_links(
     image: &Image,
     reports: &Reports,
-    lagging: &BTreeSet<i32>,
-    without: Option<i32>,
+    lagging: &BTreeSet<NodeId>,
+    without: Option<NodeId>,
 ) -> Vec<Problem> {
-    let counts = |node: &i32| Some(*node) != without;
-    let links: BTreeMap<i32, &LinkReport> = reports
+    let counts = |node: &NodeId| Some(*node) != without;
+    let links: BTreeMap<NodeId, &LinkReport> = reports
         .iter()
         .filter_map(|(node, report)| Some((*node, &report.as_ref().ok()?.links)))
         .filter(|(node, _)| counts(node))
         .collect();
     // A node that has stopped is reported as lost.
     let heard = links.values().flat_map(|links| &links.heard);
-    let running: BTreeSet<i32> = heard.chain(links.keys()).copied().filter(counts).collect();
+    let running: BTreeSet<NodeId> = heard.chain(links.keys()).copied().filter(counts).collect();
     let mut found = blocked(image, &links, &running);
     for (node, links) in &links {
         let slow = links.slow_links.iter().filter(|(other, _)| counts(other));
@@ -73,17 +74,17 @@ pub fn problems_of_links(
 /// Returns the calls that do not arrive although their target runs. A node that reaches none of several others is the cause; otherwise the target is.
 fn blocked(
     image: &Image,
-    links: &BTreeMap<i32, &LinkReport>,
-    running: &BTreeSet<i32>,
+    links: &BTreeMap<NodeId, &LinkReport>,
+    running: &BTreeSet<NodeId>,
 ) -> Vec<Problem> {
-    let address = |node: &i32| {
+    let address = |node: &NodeId| {
         let member = image.brokers.get(node).and_then(|b| b.member.as_ref());
         member.map_or("", |member| member.address.as_str())
     };
     let mut found = Vec::new();
-    let mut callers: BTreeMap<i32, Vec<String>> = BTreeMap::new();
+    let mut callers: BTreeMap<NodeId, Vec<String>> = BTreeMap::new();
     for (node, links) in links {
-        let targets: Vec<&i32> = links.unanswered.intersection(running).collect();
+        let targets: Vec<&NodeId> = links.unanswered.intersection(running).collect();
         if targets.len() > 1 && targets.len() + 1 == running.len() {
             let addresses: Vec<&str> = targets.into_iter().map(address).collect();
             let why = format!(
@@ -108,7 +109,7 @@ fn blocked(
     found
 }
 
-fn of_node(reason: Reason, node: i32, why: String) -> Problem {
+fn of_node(reason: Reason, node: NodeId, why: String) -> Problem {
     Problem {
         node: Some(node),
         ..problem(reason, "", why)
@@ -122,7 +123,7 @@ mod tests {
     use super::*;
     use crate::report::NodeReport;
 
-    fn links(unanswered: &[i32], heard: &[i32]) -> LinkReport {
+    fn links(unanswered: &[NodeId], heard: &[NodeId]) -> LinkReport {
         LinkReport {
             unanswered: unanswered.iter().copied().collect(),
             heard: heard.iter().copied().collect(),
@@ -131,14 +132,18 @@ mod tests {
     }
 
     /// Returns the kinds and nodes of the problems. The first report is that of node 1.
-    fn found(all: &[LinkReport], lagging: &[i32], without: Option<i32>) -> Vec<(Reason, i32)> {
+    fn found(
+        all: &[LinkReport],
+        lagging: &[NodeId],
+        without: Option<NodeId>,
+    ) -> Vec<(Reason, NodeId)> {
         let report = |links: &LinkReport| {
             Ok(NodeReport {
                 links: links.clone(),
                 ..NodeReport::default()
             })
         };
-        let reports = (1..).zip(all.iter().map(report)).collect();
+        let reports = (1..).map(NodeId).zip(all.iter().map(report)).collect();
         let lagging = lagging.iter().copied().collect();
         let problems = problems_of_links(&Image::of_three_nodes(&[]), &reports, &lagging, without);
         problems
@@ -149,43 +154,72 @@ mod tests {
 
     #[test]
     fn the_node_behind_the_firewall_is_named_for_both_directions() {
-        let inward = [links(&[3], &[2, 3]), links(&[3], &[1, 3])];
-        assert_eq!(found(&inward, &[3], None), [(Reason::LinkBlocked, 3)]);
-        let outward = [links(&[], &[2]), links(&[], &[1]), links(&[1, 2], &[1, 2])];
-        assert_eq!(found(&outward, &[], None), [(Reason::LinkBlocked, 3)]);
-        assert_eq!(found(&outward, &[], Some(3)), []);
+        let inward = [
+            links(&[NodeId(3)], &[NodeId(2), NodeId(3)]),
+            links(&[NodeId(3)], &[NodeId(1), NodeId(3)]),
+        ];
+        assert_eq!(
+            found(&inward, &[NodeId(3)], None),
+            [(Reason::LinkBlocked, NodeId(3))]
+        );
+        let outward = [
+            links(&[], &[NodeId(2)]),
+            links(&[], &[NodeId(1)]),
+            links(&[NodeId(1), NodeId(2)], &[NodeId(1), NodeId(2)]),
+        ];
+        assert_eq!(
+            found(&outward, &[], None),
+            [(Reason::LinkBlocked, NodeId(3))]
+        );
+        assert_eq!(found(&outward, &[], Some(NodeId(3))), []);
     }
 
     #[test]
     fn a_node_that_has_stopped_is_no_blocked_link() {
         assert_eq!(
-            found(&[links(&[3], &[2]), links(&[3], &[1])], &[3], None),
+            found(
+                &[
+                    links(&[NodeId(3)], &[NodeId(2)]),
+                    links(&[NodeId(3)], &[NodeId(1)])
+                ],
+                &[NodeId(3)],
+                None
+            ),
             []
         );
     }
 
     #[test]
     fn a_cut_between_two_nodes_remains_without_the_third() {
-        let pair = [links(&[], &[2, 3]), links(&[3], &[1]), links(&[2], &[1])];
-        let both = [(Reason::LinkBlocked, 2), (Reason::LinkBlocked, 3)];
-        assert_eq!(found(&pair, &[], Some(1)), both);
-        assert_eq!(found(&pair, &[], Some(2)), []);
+        let pair = [
+            links(&[], &[NodeId(2), NodeId(3)]),
+            links(&[NodeId(3)], &[NodeId(1)]),
+            links(&[NodeId(2)], &[NodeId(1)]),
+        ];
+        let both = [
+            (Reason::LinkBlocked, NodeId(2)),
+            (Reason::LinkBlocked, NodeId(3)),
+        ];
+        assert_eq!(found(&pair, &[], Some(NodeId(1))), both);
+        assert_eq!(found(&pair, &[], Some(NodeId(2))), []);
     }
 
     #[test]
     fn slow_links_slow_disks_and_lagging_voters_are_reported() {
         let mut all = [
-            links(&[], &[2, 3]),
-            links(&[], &[1, 3]),
-            links(&[], &[1, 2]),
+            links(&[], &[NodeId(2), NodeId(3)]),
+            links(&[], &[NodeId(1), NodeId(3)]),
+            links(&[], &[NodeId(1), NodeId(2)]),
         ];
         assert_eq!(found(&all, &[], None), []);
-        all[0].slow_links.insert(2, Duration::from_millis(400));
+        all[0]
+            .slow_links
+            .insert(NodeId(2), Duration::from_millis(400));
         all[1].slow_vote = Some(Duration::from_millis(600));
         all[2].hanging_write = Some(Duration::from_secs(9));
         assert_eq!(found(&all, &[], None).len(), 3);
         all[2].hanging_write = None;
-        let slow = [1, 2, 3].map(|node| (Reason::TooSlow, node));
-        assert_eq!(found(&all, &[2, 3], None), slow);
+        let slow = [1, 2, 3].map(|node| (Reason::TooSlow, NodeId(node)));
+        assert_eq!(found(&all, &[NodeId(2), NodeId(3)], None), slow);
     }
 }

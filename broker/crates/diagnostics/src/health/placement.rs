@@ -39,11 +39,13 @@ fn same_addresses(image: &Image) -> Vec<Problem> {
 
 #[cfg(test)]
 mod tests {
+    use common::units::NodeId;
+
     use super::*;
 
     #[test]
     fn live_nodes_with_one_address_are_reported() {
-        let mut image = Image::of_three_nodes(&[3]);
+        let mut image = Image::of_three_nodes(&[NodeId(3)]);
         assert_eq!(problems(&image), []);
         for broker in image.brokers.values_mut() {
             (broker.host, broker.port) = ("localhost".into(), 9092);
@@ -52,6 +54,6 @@ mod tests {
             .iter()
             .map(|p| (p.reason, p.node))
             .collect();
-        assert_eq!(found, [(Reason::SameAddress, Some(2))]);
+        assert_eq!(found, [(Reason::SameAddress, Some(NodeId(2)))]);
     }
 }

@@ -5,6 +5,7 @@ use std::{
     sync::atomic::{AtomicBool, Ordering},
 };
 
+use common::units::NodeId;
 use metadata::Image;
 use tracing::info;
 
@@ -20,7 +21,7 @@ pub struct FirstSync(AtomicBool);
 
 impl FirstSync {
     /// Returns a problem until all replicas of the node were in sync at one call. The node must be ready, so that its image is current.
-    pub fn check(&self, image: &Image, node: i32) -> Option<Problem> {
+    pub fn check(&self, image: &Image, node: NodeId) -> Option<Problem> {
         if self.0.load(Ordering::Relaxed) {
             return None;
         }
@@ -60,7 +61,7 @@ impl FirstSync {
 
 /// Returns the nodes whose replicas stay out of sync for a long time because of a throttle.
 pub(super) fn throttled(image: &Image, reports: &Reports) -> impl Iterator<Item = Problem> {
-    let mut bytes = BTreeMap::<(i32, u64), u64>::new();
+    let mut bytes = BTreeMap::<(NodeId, u64), u64>::new();
     for replica in reports.values().flatten().flat_map(|report| &report.behind) {
         let partition = image.partition((replica.topic, replica.partition));
         if let Some(rate) = replica.throttle
@@ -94,15 +95,15 @@ mod tests {
             level: peers::level::Level::FIRST,
             name: "t".into(),
             topic_id: common::units::TopicId::from_u128(1),
-            assignments: vec![vec![1, 2, 3]],
+            assignments: vec![vec![NodeId(1), NodeId(2), NodeId(3)]],
             configs: BTreeMap::new(),
         });
         for (leader, isr, is_ready) in [
-            (None, vec![1, 2], false),
-            (None, vec![1, 3], true),
-            (Some(1), vec![1, 2], false),
-            (Some(1), vec![1, 3], true),
-            (Some(1), vec![1, 2], true),
+            (None, vec![NodeId(1), NodeId(2)], false),
+            (None, vec![NodeId(1), NodeId(3)], true),
+            (Some(NodeId(1)), vec![NodeId(1), NodeId(2)], false),
+            (Some(NodeId(1)), vec![NodeId(1), NodeId(3)], true),
+            (Some(NodeId(1)), vec![NodeId(1), NodeId(2)], true),
         ] {
             for partition in image
                 .topics
@@ -112,7 +113,7 @@ mod tests {
                 (partition.leader, partition.isr) = (leader, isr.clone());
             }
             assert_eq!(
-                first_sync.check(&image, 3).is_none(),
+                first_sync.check(&image, NodeId(3)).is_none(),
                 is_ready,
                 "{leader:?} {isr:?}"
             );

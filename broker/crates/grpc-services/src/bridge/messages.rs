@@ -135,7 +135,7 @@ pub(super) fn to_proto(status: &JobStatus) -> pb::ForwardJob {
         next_offset: partition.next.map(|next| next.0),
         leader_epoch: partition.leader_epoch,
         end_offset: partition.end.0,
-        leader_id: partition.is_counted.then_some(status.node),
+        leader_id: partition.is_counted.then_some(status.node.0),
         problem: partition.problem.clone(),
     });
     let lag = status.lag.map(|lag| {
@@ -149,7 +149,7 @@ pub(super) fn to_proto(status: &JobStatus) -> pb::ForwardJob {
         problem: status.problem.clone(),
         in_settings: job.in_settings,
         create_time: Some(conversions::timestamp(job.created_ms)),
-        node_id: status.node,
+        node_id: status.node.0,
         worker,
         records: conversions::to_i64(status.records),
         behind: status.behind,

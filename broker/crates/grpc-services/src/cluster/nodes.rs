@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use common::units::NodeId;
 use data_plane::Broker;
 use diagnostics::{
     health,
@@ -21,16 +22,16 @@ struct Counts {
 }
 
 /// Returns the controller; -1 if there is none that this node reaches.
-pub(super) fn controller(broker: &Broker, image: &Image) -> i32 {
+pub(super) fn controller(broker: &Broker, image: &Image) -> NodeId {
     if health::has_metadata_leader(broker) {
         broker.controller(image)
     } else {
-        -1
+        NodeId::NONE
     }
 }
 
 /// Returns all nodes, sorted by id, or only one.
-pub(super) async fn describe(broker: &Arc<Broker>, only: Option<i32>) -> Vec<pb::Node> {
+pub(super) async fn describe(broker: &Arc<Broker>, only: Option<NodeId>) -> Vec<pb::Node> {
     let image = broker.metadata.image();
     let reports = report::of_nodes(broker, &image, only).await;
     let controller = controller(broker, &image);
@@ -45,7 +46,7 @@ pub(super) async fn describe(broker: &Arc<Broker>, only: Option<i32>) -> Vec<pb:
             _ => pb::NodeStatus::Alive,
         };
         Some(pb::Node {
-            node_id: id,
+            node_id: id.0,
             host: node.host.clone(),
             port: i32::from(node.port),
             rack: node.rack.clone().unwrap_or_default(),
@@ -61,8 +62,8 @@ pub(super) async fn describe(broker: &Arc<Broker>, only: Option<i32>) -> Vec<pb:
     nodes.collect()
 }
 
-fn count(image: &Image) -> BTreeMap<i32, Counts> {
-    let mut counts: BTreeMap<i32, Counts> = BTreeMap::new();
+fn count(image: &Image) -> BTreeMap<NodeId, Counts> {
+    let mut counts: BTreeMap<NodeId, Counts> = BTreeMap::new();
     let nodes = image.nodes();
     for partition in image.topics.values().flat_map(|topic| &topic.partitions) {
         counts.entry(partition.leader_id()).or_default().leaders += 1;

@@ -7,7 +7,7 @@ use cluster::{
     layout::{self, Moves},
     stop_check,
 };
-use common::Retry;
+use common::{Retry, units::NodeId};
 use data_plane::Broker;
 use diagnostics::{
     fewer_replicas, health,
@@ -24,7 +24,10 @@ use super::{
     plans::{self, Plan, check_node, plan, too_few_nodes},
     reassignments::under_way,
 };
-use crate::errors::{invalid, status, unavailable};
+use crate::{
+    conversions::node_numbers,
+    errors::{invalid, status, unavailable},
+};
 
 /// How long to wait for another controller.
 const ELECTION_MAX: Duration = Duration::from_secs(3);
@@ -126,12 +129,12 @@ pub(super) async fn rebalance(broker: &Arc<Broker>) -> Result<pb::RebalanceRespo
     // A command that is run again waits for the moves of its first run.
     let reassignments = under_way(&broker.metadata.image(), &Reports::new(), |_| true);
     let leader_changes = member.lead_by_first_replicas(&broker.metadata).await;
-    let is_excluded = |id: &i32| image.open_brokers().all(|(open, _)| open != *id);
+    let is_excluded = |id: &NodeId| image.open_brokers().all(|(open, _)| open != *id);
     Ok(pb::RebalanceResponse {
         reassignments,
         leader_changes: i32::try_from(leader_changes.map_err(not_agreed)?).unwrap_or(i32::MAX),
-        full_nodes: space.full_nodes.into_iter().collect(),
-        excluded_nodes: image.brokers.keys().copied().filter(is_excluded).collect(),
+        full_nodes: node_numbers(space.full_nodes),
+        excluded_nodes: node_numbers(image.brokers.keys().copied().filter(is_excluded)),
     })
 }
 
@@ -177,7 +180,7 @@ pub(super) async fn cancel(
 
 pub(super) async fn check_stop(
     broker: &Arc<Broker>,
-    node: i32,
+    node: NodeId,
 ) -> Result<Vec<pb::StopObstacle>, Status> {
     if broker.member.is_none() {
         check_node(&broker.metadata.image(), node)?;
@@ -227,7 +230,11 @@ pub(super) async fn check_stop(
 }
 
 /// Lets other nodes lead the partitions of a node. Returns the partitions that it still leads.
-pub(super) async fn drain(broker: &Broker, node: i32, undo: bool) -> Result<Vec<String>, Status> {
+pub(super) async fn drain(
+    broker: &Broker,
+    node: NodeId,
+    undo: bool,
+) -> Result<Vec<String>, Status> {
     let member = member(broker).await?;
     let image = broker.metadata.image();
     check_node(&image, node)?;
@@ -251,7 +258,7 @@ pub(super) async fn drain(broker: &Broker, node: i32, undo: bool) -> Result<Vec<
     Ok(led_by(&broker.metadata.image(), node))
 }
 
-fn led_by(image: &Image, node: i32) -> Vec<String> {
+fn led_by(image: &Image, node: NodeId) -> Vec<String> {
     let mut led = Vec::new();
     for topic in image.topics.values() {
         for (index, partition) in topic.partitions.iter().enumerate() {
@@ -265,7 +272,7 @@ fn led_by(image: &Image, node: i32) -> Vec<String> {
 
 pub(super) async fn remove(
     broker: &Arc<Broker>,
-    node: i32,
+    node: NodeId,
 ) -> Result<pb::RemoveNodeResponse, Status> {
     let member = member(broker).await?;
     let image = broker.metadata.image();
@@ -277,7 +284,7 @@ pub(super) async fn remove(
     drained.map_err(not_agreed)?;
     let moves = match plan(
         broker,
-        &Operation::RemoveNode(pb::RemoveNodeRequest { node_id: node }),
+        &Operation::RemoveNode(pb::RemoveNodeRequest { node_id: node.0 }),
     )
     .await
     {

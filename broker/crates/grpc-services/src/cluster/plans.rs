@@ -6,6 +6,7 @@ use cluster::{
     layout::{self, Moves},
     space::{Space, new_replicas},
 };
+use common::units::NodeId;
 use data_plane::Broker;
 use diagnostics::{
     fewer_replicas,
@@ -17,7 +18,10 @@ use settings::UNCLEAN_ELECTIONS;
 use tonic::{Code, Status};
 
 use super::reassignments::waits_for;
-use crate::errors::{invalid, status, topic_not_found};
+use crate::{
+    conversions::node_numbers,
+    errors::{invalid, status, topic_not_found},
+};
 
 /// Free bytes that stay free when replicas move to a disk.
 const FREE_BYTES_MIN: i64 = 1 << 30;
@@ -37,7 +41,7 @@ pub(super) async fn plan(broker: &Arc<Broker>, operation: &Operation) -> Result<
     let moves = match operation {
         Operation::ReplicateTopics(request) => replicate(&image, &request.topics)?,
         Operation::MovePartition(request) => move_partition(&image, request)?,
-        Operation::RemoveNode(request) => remove(&image, request.node_id)?,
+        Operation::RemoveNode(request) => remove(&image, NodeId(request.node_id))?,
         Operation::Rebalance(_) => {
             let reports = report::of_live_nodes(broker, &image).await;
             let mut space = space(broker, &reports).await;
@@ -87,16 +91,16 @@ impl Plan {
             let in_sync = self.image.live_isr(partition);
             let missing = to.iter().filter(|node| !in_sync.contains(node));
             let copies = missing.map(|node| pb::ReplicaCopy {
-                node_id: *node,
+                node_id: node.0,
                 records_behind: None,
                 waits_for: waits_for(&self.image, &Reports::new(), partition, *node),
             });
             Some(pb::Reassignment {
                 topic: self.image.topic_by_id(id.0)?.name.clone(),
                 partition: id.1,
-                replicas: to.clone(),
+                replicas: node_numbers(to),
                 copies: copies.collect(),
-                previous_replicas: partition.replicas_before_move().to_vec(),
+                previous_replicas: node_numbers(partition.replicas_before_move()),
                 bytes_to_copy: new_replicas(&self.image, *id, to)
                     .map(|_| self.space.size(*id))
                     .sum(),
@@ -104,7 +108,7 @@ impl Plan {
         });
         pb::PlanMovesResponse {
             reassignments: planned.collect(),
-            full_nodes: self.space.full_nodes.iter().copied().collect(),
+            full_nodes: node_numbers(&self.space.full_nodes),
         }
     }
 }
@@ -182,28 +186,28 @@ fn move_partition(image: &Image, request: &pb::MovePartitionRequest) -> Result<M
         find_partition(image, &request.topic, request.partition)?.id,
         request.partition,
     );
-    let to = &request.replicas;
+    let to: Vec<_> = request.replicas.iter().copied().map(NodeId).collect();
     if to.is_empty() {
         return Err(invalid("replicas", "name at least one node"));
     }
     let mut seen = BTreeSet::new();
-    for node in to {
+    for node in &to {
         check_node(image, *node)?;
         if !seen.insert(node) {
             return Err(invalid("replicas", format!("node {node} is named twice")));
         }
     }
-    if let Some(node) = new_replicas(image, id, to).find(|node| !image.is_live(*node)) {
+    if let Some(node) = new_replicas(image, id, &to).find(|node| !image.is_live(*node)) {
         return Err(invalid(
             "replicas",
             format!("node {node} is lost; start it first"),
         ));
     }
-    Ok(vec![(id, to.clone())])
+    Ok(vec![(id, to)])
 }
 
 /// Fails unless the cluster has this node, and another one.
-pub(super) fn check_removable(image: &Image, node: i32) -> Result<(), Status> {
+pub(super) fn check_removable(image: &Image, node: NodeId) -> Result<(), Status> {
     check_node(image, node)?;
     if image.brokers.len() < 2 {
         return Err(too_few_nodes(format!("node {node} is the only one")));
@@ -212,7 +216,7 @@ pub(super) fn check_removable(image: &Image, node: i32) -> Result<(), Status> {
 }
 
 /// Plans where the replicas of a node go. Fails if they have no place.
-fn remove(image: &Image, node: i32) -> Result<Moves, Status> {
+fn remove(image: &Image, node: NodeId) -> Result<Moves, Status> {
     check_removable(image, node)?;
     if let Some((name, value)) = image.setting_changed_without(node) {
         let why = format!(
@@ -231,7 +235,7 @@ fn remove(image: &Image, node: i32) -> Result<Moves, Status> {
 }
 
 /// Fails unless the cluster has this node.
-pub(super) fn check_node(image: &Image, node: i32) -> Result<(), Status> {
+pub(super) fn check_node(image: &Image, node: NodeId) -> Result<(), Status> {
     if image.brokers.contains_key(&node) {
         return Ok(());
     }

@@ -3,11 +3,14 @@
 use std::{collections::HashMap, sync::Arc};
 
 use cluster::{PartitionId, ReplicaBehind};
+use common::units::NodeId;
 use data_plane::Broker;
 use diagnostics::report::{self, NodeReport, Reports, is_damaged};
 use metadata::{Image, PartitionState};
 use proto::admin::v1 as pb;
 use storage::disk::DiskSpace;
+
+use crate::conversions::node_numbers;
 
 /// The most partitions of a response.
 const LISTED_MAX: usize = 1_000;
@@ -51,9 +54,9 @@ pub(super) fn under_way(
                 .iter()
                 .copied()
                 .filter(|node| !in_sync.contains(node) || rules.awaits_ids(*node));
-            let lacks = |node: i32| behind.get(&(topic.id, index, node));
-            let copy = |node: i32| pb::ReplicaCopy {
-                node_id: node,
+            let lacks = |node: NodeId| behind.get(&(topic.id, index, node));
+            let copy = |node: NodeId| pb::ReplicaCopy {
+                node_id: node.0,
                 records_behind: lacks(node)
                     .map(|replica| replica.records)
                     .or(in_sync.contains(&node).then_some(0)),
@@ -72,8 +75,8 @@ pub(super) fn under_way(
             found.push(pb::Reassignment {
                 topic: topic.name.clone(),
                 partition: index,
-                replicas: to.clone(),
-                previous_replicas: from.clone(),
+                replicas: node_numbers(to),
+                previous_replicas: node_numbers(from),
                 bytes_to_copy: missing
                     .clone()
                     .filter_map(lacks)
@@ -91,7 +94,7 @@ pub(super) fn waits_for(
     image: &Image,
     reports: &Reports,
     partition: &PartitionState,
-    node: i32,
+    node: NodeId,
 ) -> String {
     let is_full = |report: &NodeReport| {
         let (total, free) = (

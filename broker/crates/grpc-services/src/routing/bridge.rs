@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
+use common::units::NodeId;
 use futures::future::join_all;
 use metadata::Image;
 use peers::level::Level;
@@ -55,7 +56,7 @@ impl Cluster {
         &self,
         path: &str,
         request: &A::Request,
-    ) -> Result<(i32, A), Status> {
+    ) -> Result<(NodeId, A), Status> {
         let mut attempts = self.attempts();
         loop {
             let controller = self.nodes.broker.controller(&attempts.image());
@@ -85,7 +86,7 @@ impl Cluster {
         response(Ok(answer))
     }
 
-    async fn add_leaders(&self, job: &mut pb::ForwardJob, controller: i32) {
+    async fn add_leaders(&self, job: &mut pb::ForwardJob, controller: NodeId) {
         let pull = job
             .options
             .as_ref()
@@ -101,7 +102,7 @@ impl Cluster {
     }
 
     /// Returns a job as each of the other leaders knows it. Leaves out those that do not respond.
-    async fn ask_leaders(&self, job_id: &str, controller: i32) -> Vec<(i32, pb::ForwardJob)> {
+    async fn ask_leaders(&self, job_id: &str, controller: NodeId) -> Vec<(NodeId, pb::ForwardJob)> {
         let (leaders, _) = all_leaders(&self.image());
         let request = pb::GetForwardJobRequest {
             job_id: job_id.to_owned(),
@@ -120,7 +121,7 @@ impl Cluster {
             .collect()
     }
 
-    async fn add_counts(&self, job: &mut pb::ForwardJob, controller: i32) {
+    async fn add_counts(&self, job: &mut pb::ForwardJob, controller: NodeId) {
         let image = self.image();
         self.name_leader(job, controller, &image);
         for (node, mut part) in self.ask_leaders(&job.job_id, controller).await {
@@ -137,17 +138,18 @@ impl Cluster {
     }
 
     /// Names the partitions that a node of level 1 has counted. It does not do so itself.
-    fn name_leader(&self, job: &mut pb::ForwardJob, node: i32, image: &Image) {
+    fn name_leader(&self, job: &mut pb::ForwardJob, node: NodeId, image: &Image) {
         if self.nodes_below(Level::FORWARD_REPORTS).contains(&node) {
             for partition in &mut job.partitions {
                 partition.leader_id = leader_of(image, &partition.topic, partition.partition)
-                    .filter(|leader| *leader == node);
+                    .filter(|leader| *leader == node)
+                    .map(|leader| leader.0);
             }
         }
     }
 
     /// Returns the nodes whose releases lack a level.
-    pub(super) fn nodes_below(&self, level: Level) -> Vec<i32> {
+    pub(super) fn nodes_below(&self, level: Level) -> Vec<NodeId> {
         let member = self.nodes.broker.member.as_ref();
         member
             .map(|member| member.levels().nodes_below(level))
@@ -209,7 +211,7 @@ impl Cluster {
                     .get(usize::try_from(read.partition).ok()?)?
                     .leader
             };
-            let leaders: BTreeSet<i32> = report.partitions.iter().filter_map(leader).collect();
+            let leaders: BTreeSet<NodeId> = report.partitions.iter().filter_map(leader).collect();
             for node in leaders.into_iter().filter(|node| *node != self.own_id()) {
                 let (cluster, path, report) =
                     (self.clone(), call.path().to_owned(), report.clone());

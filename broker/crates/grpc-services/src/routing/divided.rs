@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use common::units::NodeId;
 use futures::future::join_all;
 use metadata::Image;
 use prost::Message;
@@ -106,7 +107,7 @@ impl<Q: Divided> Default for Progress<Q> {
 }
 
 /// Partitions by the id of their leader, which is -1 for those without one.
-pub(super) type ByLeader = BTreeMap<i32, Vec<i32>>;
+pub(super) type ByLeader = BTreeMap<NodeId, Vec<i32>>;
 
 /// Returns the leaders of partitions, or of all partitions of the topic if `only` is empty. Returns `None` if one of them does not exist.
 pub(super) fn by_leader(image: &Image, topic: &str, only: &[i32]) -> Option<ByLeader> {
@@ -131,21 +132,21 @@ pub(super) fn by_leader(image: &Image, topic: &str, only: &[i32]) -> Option<ByLe
 }
 
 /// Returns the ids of all nodes that lead partitions, and the number of partitions without a leader.
-pub(super) fn all_leaders(image: &Image) -> (Vec<i32>, i32) {
+pub(super) fn all_leaders(image: &Image) -> (Vec<NodeId>, i32) {
     let partitions = image.topics.values().flat_map(|topic| &topic.partitions);
     let mut counts = BTreeMap::new();
     for partition in partitions {
         *counts.entry(partition.leader_id()).or_insert(0i32) += 1;
     }
-    let leaderless = counts.remove(&-1).unwrap_or(0);
+    let leaderless = counts.remove(&NodeId::NONE).unwrap_or(0);
     (counts.into_keys().collect(), leaderless)
 }
 
 impl Cluster {
     /// Returns the node that can respond about these partitions alone; `None` if several lead them. Without a leader, this node returns the error.
-    pub(super) fn only_leader(&self, image: &Image, topic: &str, only: &[i32]) -> Option<i32> {
+    pub(super) fn only_leader(&self, image: &Image, topic: &str, only: &[i32]) -> Option<NodeId> {
         let leaders = by_leader(image, topic, only).unwrap_or_default();
-        let leader = leaders.keys().copied().find(|id| *id >= 0);
+        let leader = leaders.keys().copied().find(|id| *id != NodeId::NONE);
         (leaders.len() < 2).then(|| leader.unwrap_or(self.own_id()))
     }
 
@@ -199,7 +200,10 @@ impl Cluster {
             let Some(leaders) = by_leader(image, topic, only) else {
                 return self.ask(self.own_id(), path, request.clone()).await;
             };
-            if let Some(partition) = leaders.get(&-1).and_then(|without| without.first()) {
+            if let Some(partition) = leaders
+                .get(&NodeId::NONE)
+                .and_then(|without| without.first())
+            {
                 return Err(no_leader(topic, *partition));
             }
             let parts = leaders.iter().map(|(leader, own)| {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use common::units::NodeId;
 use coordinators::partition_of;
 use futures::future::try_join_all;
 use metadata::{CONSUMER_OFFSETS, Image};
@@ -18,7 +19,7 @@ use super::{
 use crate::{data::Body, pages};
 
 /// Returns the id of the node that coordinates a group; -1 if there is none now, and `None` if there never was a group.
-pub(super) fn coordinator_of(image: &Image, group: &str) -> Option<i32> {
+pub(super) fn coordinator_of(image: &Image, group: &str) -> Option<NodeId> {
     let partitions = image.topics.get(CONSUMER_OFFSETS)?.partitions.len();
     let index = partition_of(group, i32::try_from(partitions).ok()?);
     leader_of(image, CONSUMER_OFFSETS, index)
@@ -49,7 +50,10 @@ impl Cluster {
         request: &pb::ListGroupsRequest,
         coordinators: ByLeader,
     ) -> Result<pb::ListGroupsResponse, Status> {
-        if let Some(partition) = coordinators.get(&-1).and_then(|without| without.first()) {
+        if let Some(partition) = coordinators
+            .get(&NodeId::NONE)
+            .and_then(|without| without.first())
+        {
             return Err(no_leader(CONSUMER_OFFSETS, *partition));
         }
         let parts = coordinators.into_keys();

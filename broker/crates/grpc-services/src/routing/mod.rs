@@ -28,12 +28,15 @@ use std::{
     time::Duration,
 };
 
+use ::jobs::replay::Message as EncodedMessage;
 use bytes::Bytes;
+use common::units::NodeId;
 use data_plane::{
     Broker,
     auth::{Caller, Connection},
 };
 use futures::{future::BoxFuture, stream};
+use metadata::Image;
 use prost::Message;
 use proto::codec::Codec;
 use tokio::{
@@ -47,12 +50,8 @@ use tonic::{
     codegen::{Service, StdError, http},
 };
 
-use super::names::API;
-
 pub(super) use self::{call::Call, nodes::Nodes};
-use ::jobs::replay::Message as EncodedMessage;
-use metadata::Image;
-
+use super::names::API;
 use super::{
     access::{self, Gate},
     data::Body,
@@ -204,7 +203,7 @@ struct Cluster {
 }
 
 impl Cluster {
-    fn own_id(&self) -> i32 {
+    fn own_id(&self) -> NodeId {
         self.nodes.broker.node_id
     }
 
@@ -213,7 +212,7 @@ impl Cluster {
     }
 
     /// Lets a node respond to a call.
-    async fn send(&self, node: i32, mut request: HttpRequest) -> http::Response<Body> {
+    async fn send(&self, node: NodeId, mut request: HttpRequest) -> http::Response<Body> {
         access::pass_on(self.caller.as_ref(), &mut request);
         if node != self.own_id() {
             return self.nodes.send(node, request).await;
@@ -222,7 +221,7 @@ impl Cluster {
     }
 
     /// Calls a method of a node, and returns the first message of its response.
-    async fn ask<Q, A>(&self, node: i32, path: &str, request: Q) -> Result<A, Status>
+    async fn ask<Q, A>(&self, node: NodeId, path: &str, request: Q) -> Result<A, Status>
     where
         Q: Message + 'static,
         A: Message + Default + 'static,
@@ -233,7 +232,7 @@ impl Cluster {
     /// Calls a method of a node, and returns its stream of responses.
     async fn open<Q, A>(
         &self,
-        node: i32,
+        node: NodeId,
         path: &str,
         request: Request<Q>,
     ) -> Result<Streaming<A>, Status>
@@ -256,11 +255,11 @@ impl Cluster {
     async fn relay(
         &self,
         call: &Call,
-        leader: impl Fn(&Image) -> Option<i32>,
+        leader: impl Fn(&Image) -> Option<NodeId>,
     ) -> http::Response<Body> {
         let mut attempts = self.attempts();
         loop {
-            let leader = leader(&attempts.image()).filter(|id| *id >= 0);
+            let leader = leader(&attempts.image()).filter(|id| *id != NodeId::NONE);
             let leader = leader.unwrap_or(self.own_id());
             let response = self.send(leader, call.request()).await;
             if !is_moved(&response) || !attempts.again().await {
@@ -363,7 +362,7 @@ fn is_moved(response: &http::Response<Body>) -> bool {
 }
 
 /// Returns the id of the node that leads a partition; -1 if none does, and `None` if there is no such partition.
-fn leader_of(image: &Image, topic: &str, index: i32) -> Option<i32> {
+fn leader_of(image: &Image, topic: &str, index: i32) -> Option<NodeId> {
     let partitions = &image.topics.get(topic)?.partitions;
     let partition = partitions.get(usize::try_from(index).ok()?)?;
     Some(partition.leader_id())

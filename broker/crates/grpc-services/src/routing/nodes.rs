@@ -8,6 +8,7 @@ use std::{
     time::Duration,
 };
 
+use common::units::NodeId;
 use data_plane::{Broker, capacity};
 use http_body::Frame;
 use http_body_util::BodyExt;
@@ -46,7 +47,7 @@ pub(crate) struct Nodes {
     /// Becomes true when this node stops.
     pub(super) stopped: CancellationToken,
     /// The connections, by node and address. Replay streams have connections of their own, since their clients may read slowly.
-    channels: Mutex<HashMap<(i32, String), Channel>>,
+    channels: Mutex<HashMap<(NodeId, String), Channel>>,
     /// Limits the connections of replay streams.
     replay_connections: Arc<Semaphore>,
     /// Limits the large pages that are merged at the same time.
@@ -67,7 +68,11 @@ impl Nodes {
     }
 
     /// Sends a request to another node, and returns its response. If the node cannot be reached, returns an error as a response.
-    pub(super) async fn send(&self, node: i32, mut request: HttpRequest) -> http::Response<Body> {
+    pub(super) async fn send(
+        &self,
+        node: NodeId,
+        mut request: HttpRequest,
+    ) -> http::Response<Body> {
         // This node ends the call at its deadline. The channel would do so at the same moment, with another error.
         request.headers_mut().remove("grpc-timeout");
         let is_replay = request.uri().path() == STREAM_REPLAY;
@@ -103,7 +108,7 @@ impl Nodes {
     }
 
     /// Calls a method of another node, and returns the first message of its response.
-    pub(crate) async fn ask<Q, A>(&self, node: i32, path: &str, request: Q) -> Result<A, Status>
+    pub(crate) async fn ask<Q, A>(&self, node: NodeId, path: &str, request: Q) -> Result<A, Status>
     where
         Q: Message + 'static,
         A: Message + Default + 'static,
@@ -112,13 +117,13 @@ impl Nodes {
     }
 
     /// Returns the id of the node that leads a partition, if it is another one.
-    pub(crate) fn other_leader_of(&self, topic: &str, index: i32) -> Option<i32> {
+    pub(crate) fn other_leader_of(&self, topic: &str, index: i32) -> Option<NodeId> {
         let leader = leader_of(&self.broker.metadata.image(), topic, index);
-        leader.filter(|id| *id >= 0 && *id != self.broker.node_id)
+        leader.filter(|id| *id != NodeId::NONE && *id != self.broker.node_id)
     }
 
     /// Returns the connection to a node. With `is_new`, it is used for a single call.
-    fn channel(&self, node: i32, is_new: bool) -> Option<Channel> {
+    fn channel(&self, node: NodeId, is_new: bool) -> Option<Channel> {
         let image = self.broker.metadata.image();
         let address = &image.brokers.get(&node)?.member.as_ref()?.address;
         let peers = self.broker.member.as_ref()?.peers();
@@ -133,7 +138,7 @@ impl Nodes {
 }
 
 /// Returns a connection that is opened by its first call, and again after it broke.
-fn connect(peers: &Arc<Peers>, node: i32, address: &str) -> Channel {
+fn connect(peers: &Arc<Peers>, node: NodeId, address: &str) -> Channel {
     let (peers, to) = (Arc::clone(peers), address.to_owned());
     let connect = tower::service_fn(move |_uri| {
         let (peers, to) = (Arc::clone(&peers), to.clone());
@@ -149,7 +154,7 @@ fn connect(peers: &Arc<Peers>, node: i32, address: &str) -> Channel {
 }
 
 /// Returns the error for a node that did not respond. If no connection could be opened, the request had no effect.
-fn unreachable(node: i32, error: &tonic::transport::Error) -> Status {
+fn unreachable(node: NodeId, error: &tonic::transport::Error) -> Status {
     let mut cause: Option<&(dyn std::error::Error + 'static)> = Some(error);
     let mut last = error.to_string();
     while let Some(error) = cause {
@@ -162,7 +167,7 @@ fn unreachable(node: i32, error: &tonic::transport::Error) -> Status {
     lost(node, &last)
 }
 
-fn lost(node: i32, why: &str) -> Status {
+fn lost(node: NodeId, why: &str) -> Status {
     let why = format!("the connection to node {node} broke during the call: {why}");
     unavailable("PARTITION_OFFLINE", why)
 }
@@ -170,7 +175,7 @@ fn lost(node: i32, why: &str) -> Status {
 /// The body of another node's response. If the connection breaks, it ends with an error that the client can read.
 struct Relayed {
     body: tonic::body::Body,
-    node: i32,
+    node: NodeId,
     /// Keeps the connection open.
     _channel: Channel,
     _file: Option<OwnedSemaphorePermit>,

@@ -4,7 +4,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use common::units::TopicId;
+use common::units::{NodeId, TopicId};
 use futures::{FutureExt, future::select_all, stream};
 use jobs::replay::{Token, error::ReplayError, plan::Span};
 use metadata::Image;
@@ -160,7 +160,10 @@ impl Merged {
             .filter(|_| image.topic_by_id(topic).is_some());
         let leaders =
             leaders.ok_or_else(|| replay::status::replay_status(&ReplayError::Deleted))?;
-        if let Some(partition) = leaders.get(&-1).and_then(|without| without.first()) {
+        if let Some(partition) = leaders
+            .get(&NodeId::NONE)
+            .and_then(|without| without.first())
+        {
             return Err(no_leader(&self.request.topic, *partition));
         }
         let mut parts = Vec::with_capacity(leaders.len());

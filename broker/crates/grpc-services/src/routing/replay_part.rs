@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use common::units::{Offset, TopicId};
+use common::units::{NodeId, Offset, TopicId};
 use jobs::replay::Token;
 use prost::Message;
 use proto::admin::v1 as pb;
@@ -71,7 +71,7 @@ impl Part {
     /// Lets a leader begin at a position; without one, at the start of the range. `all` has the partitions of the whole replay, and `own` those of the leader.
     pub(super) async fn open(
         cluster: &Cluster,
-        leader: i32,
+        leader: NodeId,
         request: &pb::StreamReplayRequest,
         topic: TopicId,
         (all, own): (&[i32], Vec<i32>),

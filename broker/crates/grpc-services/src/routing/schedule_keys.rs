@@ -1,5 +1,6 @@
 //! Schedule keys in the partitions of several leaders.
 
+use common::units::NodeId;
 use metadata::Image;
 use proto::admin::v1 as pb;
 use tonic::{Status, codegen::http};
@@ -77,7 +78,7 @@ impl Cluster {
             *request.name() = only_name(found.schedules)?;
         }
         let (topic, partition, _) = parse_scheduled_message(request.name())?;
-        let leader = leader_of(image, topic, partition).filter(|id| *id >= 0);
+        let leader = leader_of(image, topic, partition).filter(|id| *id != NodeId::NONE);
         self.ask(leader.unwrap_or(self.own_id()), path, request.clone())
             .await
     }
@@ -96,7 +97,7 @@ impl Cluster {
         let topic = image.topics.get(&request.topic);
         let rules = topic.map_or((1, true), |topic| placement::rules_of(topic));
         let partition = placement::place(&mut request, &stored.schedules, rules)?;
-        let leader = leader_of(&image, &request.topic, partition).filter(|id| *id >= 0);
+        let leader = leader_of(&image, &request.topic, partition).filter(|id| *id != NodeId::NONE);
         self.ask(leader.unwrap_or(self.own_id()), path, request)
             .await
     }

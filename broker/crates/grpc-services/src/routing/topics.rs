@@ -1,5 +1,6 @@
 //! Topics. All nodes know them, but only the leaders know the size of their partitions.
 
+use common::units::NodeId;
 use futures::future::join_all;
 use metadata::Image;
 use prost::Message;
@@ -110,7 +111,7 @@ impl Cluster {
             }
         }
         for topic in topics {
-            topic.unavailable_partitions += led_by(&image, topic, -1);
+            topic.unavailable_partitions += led_by(&image, topic, NodeId::NONE);
         }
     }
 
@@ -168,20 +169,20 @@ impl Cluster {
             Ok(page) => page,
             Err(status) => return status.into_http(),
         };
-        let mut leaders: Vec<_> = page.partitions.iter().map(|p| p.leader).collect();
+        let mut leaders: Vec<_> = page.partitions.iter().map(|p| NodeId(p.leader)).collect();
         leaders.sort_unstable();
         leaders.dedup();
-        leaders.retain(|id| *id >= 0 && *id != self.own_id());
+        leaders.retain(|id| *id != NodeId::NONE && *id != self.own_id());
         let answers = leaders.into_iter().map(async |id| {
             let answer = self.ask(id, call.path(), request.clone()).await;
             (id, answer.unwrap_or_default())
         });
-        let answers: Vec<(i32, pb::ListPartitionsResponse)> = join_all(answers).await;
+        let answers: Vec<(NodeId, pb::ListPartitionsResponse)> = join_all(answers).await;
         // Without the answer of its leader, the offsets of a partition are unknown or outdated.
         let elsewhere = page
             .partitions
             .iter_mut()
-            .filter(|p| p.leader != self.own_id());
+            .filter(|p| p.leader != self.own_id().0);
         for partition in elsewhere.filter(|p| p.online) {
             partition.online = false;
             partition.offline_reason =
@@ -190,9 +191,9 @@ impl Cluster {
         for (id, answer) in answers {
             for found in answer.partitions {
                 let mut own = page.partitions.iter_mut();
-                let own = own.find(|p| p.partition == found.partition && p.leader == id);
+                let own = own.find(|p| p.partition == found.partition && p.leader == id.0);
                 // If the node does not lead the partition any more, it knows no more than this one.
-                if let Some(own) = own.filter(|_| found.leader == id) {
+                if let Some(own) = own.filter(|_| found.leader == id.0) {
                     *own = found;
                 }
             }
@@ -202,7 +203,7 @@ impl Cluster {
 }
 
 /// Returns how many partitions of a topic a node leads; -1 stands for no node.
-fn led_by(image: &Image, topic: &pb::Topic, node: i32) -> i32 {
+fn led_by(image: &Image, topic: &pb::Topic, node: NodeId) -> i32 {
     let partitions = image.topics.get(&topic.name).map(|topic| &topic.partitions);
     let led = partitions
         .into_iter()

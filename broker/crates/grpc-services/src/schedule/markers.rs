@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use common::Retry;
+use common::{Retry, units::NodeId};
 use coordinators::transaction::TransactionCall;
 use data_plane::Broker;
 use futures::future::try_join_all;
@@ -85,7 +85,7 @@ async fn committing(broker: &Broker) -> Result<HashSet<i64>, String> {
     let shards =
         (image.topics.get(TRANSACTION_STATE).into_iter()).flat_map(|topic| &topic.partitions);
     // The call names the shards: while one moves, neither of its two nodes may count it as its own.
-    let mut coordinators: BTreeMap<i32, Vec<i32>> = BTreeMap::new();
+    let mut coordinators: BTreeMap<NodeId, Vec<i32>> = BTreeMap::new();
     for (index, shard) in (0..).zip(shards) {
         let node = shard
             .leader
@@ -99,7 +99,11 @@ async fn committing(broker: &Broker) -> Result<HashSet<i64>, String> {
     Ok(answers.into_iter().flatten().collect())
 }
 
-async fn committing_on(broker: &Broker, node: i32, shards: Vec<i32>) -> Result<Vec<i64>, String> {
+async fn committing_on(
+    broker: &Broker,
+    node: NodeId,
+    shards: Vec<i32>,
+) -> Result<Vec<i64>, String> {
     if node == broker.node_id || broker.member.is_none() {
         return (broker.transactions.committing(&shards)).map_err(|error| error.to_string());
     }

@@ -11,7 +11,7 @@ use std::{
     time::Duration,
 };
 
-use common::units::{Offset, PartitionKey};
+use common::units::{NodeId, Offset, PartitionKey};
 use data_plane::Broker;
 use futures::future::join_all;
 use partition::Slot;
@@ -41,7 +41,7 @@ async fn ask(
     timeout: Duration,
 ) -> HashMap<PartitionKey, Vec<i64>> {
     let image = broker.metadata.image();
-    let mut by_leader: BTreeMap<i32, Questions> = BTreeMap::new();
+    let mut by_leader: BTreeMap<NodeId, Questions> = BTreeMap::new();
     for (key, question) in questions {
         if let Some(leader) = image.leader_of(key) {
             by_leader.entry(leader).or_default().push((key, question));
@@ -51,7 +51,7 @@ async fn ask(
         let answers = ask_node(broker, node, questions, timeout).await;
         answers.inspect_err(|error| {
             debug!(
-                node,
+                node = node.0,
                 error, "a leader has not answered the coordinator of groups"
             );
         })
@@ -62,7 +62,7 @@ async fn ask(
 
 async fn ask_node(
     broker: &Broker,
-    node: i32,
+    node: NodeId,
     questions: Questions,
     timeout: Duration,
 ) -> Result<Answers, String> {

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use common::topic_patterns::matches_any;
+use common::{topic_patterns::matches_any, units::NodeId};
 use futures::future::join_all;
 use metadata::{BridgeCommand, BridgeJob, Image};
 use serde::Deserialize;
@@ -108,7 +108,7 @@ impl BridgeJobs {
     /// Passes a job to another node that defines it, or removes it. Returns `None` while a node does not answer.
     async fn give_up(&self, job: &BridgeJob, image: &Image) -> Option<BridgeCommand> {
         let others = image.brokers.keys().copied();
-        let others: Vec<i32> = others
+        let others: Vec<NodeId> = others
             .filter(|id| image.has_members() && *id != self.registry.node_id())
             .collect();
         let reports = join_all(

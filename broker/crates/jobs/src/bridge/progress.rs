@@ -254,6 +254,8 @@ fn count(progress: &mut BridgeProgress, report: &Report) {
 
 #[cfg(test)]
 mod tests {
+    use common::units::NodeId;
+
     use settings::ForwardOptions;
 
     use super::*;
@@ -307,7 +309,7 @@ mod tests {
             id: "j".into(),
             options: ForwardOptions::default(),
             in_settings: false,
-            node: 1,
+            node: NodeId(1),
             created_ms: 1,
             is_paused: false,
             progress: BridgeProgress::default(),

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use common::{
     topic_patterns::matches_any,
-    units::{Offset, PartitionKey, TimestampMs, TopicId},
+    units::{NodeId, Offset, PartitionKey, TimestampMs, TopicId},
 };
 use metadata::{BridgeJob, Image, JobRequest, JobSummary};
 use partition::{Partition, Registry, Slot};
@@ -28,7 +28,7 @@ pub struct JobStatus {
     /// The job, with the progress that is saved.
     pub job: Arc<BridgeJob>,
     /// The id of this node.
-    pub node: i32,
+    pub node: NodeId,
     /// The worker, if it has reported in the last seconds.
     pub worker: Option<Worker>,
     /// Why nothing is forwarded; empty if there is no problem.

@@ -23,7 +23,7 @@ use tokio::sync::watch;
 
 use super::{
     messages::{AppendResponse, VoteCall},
-    types::{NodeId, RaftNode, Snapshot, SnapshotMeta, Types, Vote},
+    types::{RaftId, RaftNode, Snapshot, SnapshotMeta, Types, Vote},
 };
 use crate::{handle::Metadata, image::Image};
 
@@ -34,7 +34,7 @@ const RETRY_AFTER: Duration = Duration::from_millis(50);
 #[derive(Clone, Debug)]
 pub(crate) struct Network {
     /// The id of this node's log.
-    pub(crate) own: NodeId,
+    pub(crate) own: RaftId,
     /// The connections. A single node has none.
     pub(crate) peers: Option<Arc<Peers>>,
     /// The metadata, which has the current addresses.
@@ -45,7 +45,7 @@ pub(crate) struct Network {
 
 impl Network {
     /// Returns the address of a node: the stored one, unless the node was found at another.
-    pub(crate) fn address(&self, id: NodeId, node: &RaftNode) -> String {
+    pub(crate) fn address(&self, id: RaftId, node: &RaftNode) -> String {
         let moved = self
             .peers
             .as_ref()
@@ -54,7 +54,7 @@ impl Network {
     }
 
     /// Returns the address with which a node has registered, or else the one in the membership.
-    pub(crate) fn stored_address(&self, id: NodeId, node: &RaftNode) -> String {
+    pub(crate) fn stored_address(&self, id: RaftId, node: &RaftNode) -> String {
         let image = self.images.borrow();
         // Until there is a leader, the image is the last snapshot, and the membership can be newer.
         if image.version == self.first_version && !node.address.is_empty() {
@@ -70,14 +70,14 @@ impl Network {
 #[derive(Clone, Debug)]
 pub(crate) struct RaftPeer {
     network: Network,
-    id: NodeId,
+    id: RaftId,
     node: RaftNode,
 }
 
 impl RaftNetworkFactory<Types> for Network {
     type Network = RaftPeer;
 
-    async fn new_client(&mut self, target: NodeId, node: &RaftNode) -> RaftPeer {
+    async fn new_client(&mut self, target: RaftId, node: &RaftNode) -> RaftPeer {
         RaftPeer {
             network: self.clone(),
             id: target,
@@ -229,7 +229,7 @@ impl Metadata {
                     reply(raft.handle_transfer_leader(request).await)
                 }
                 Kind::Snapshot => {
-                    let (head, data): ((NodeId, (Vote, SnapshotMeta)), Bytes) =
+                    let (head, data): ((RaftId, (Vote, SnapshotMeta)), Bytes) =
                         split_head(payload)?;
                     let (vote, meta) = self.check_target(head)?;
                     let snapshot = Snapshot {
@@ -269,7 +269,7 @@ impl Metadata {
     }
 
     /// Refuses a call for another log. A node that has lost its disk has a new log at the same address, which lacks what the old one has acked.
-    fn check_target<T>(&self, (id, request): (NodeId, T)) -> Result<T, String> {
+    fn check_target<T>(&self, (id, request): (RaftId, T)) -> Result<T, String> {
         if id == self.network.own {
             Ok(request)
         } else {

@@ -6,6 +6,7 @@ use std::{
     sync::Arc,
 };
 
+use common::units::NodeId;
 use openraft::{EntryPayload, Membership};
 use storage::kv::{Kv, Writes};
 
@@ -67,9 +68,9 @@ impl StoppedMetadata {
     }
 
     /// Gives the empty folder of a single node this metadata.
-    pub async fn create(dir: &Path, node_id: i32, image: Image) -> Result<(), MetadataError> {
+    pub async fn create(dir: &Path, node_id: NodeId, image: Image) -> Result<(), MetadataError> {
         Metadata::read_alone(dir, node_id).await?;
-        Self::read(dir)?.replace(image, node_id.unsigned_abs().into(), RaftNode::default())
+        Self::read(dir)?.replace(image, node_id.0.unsigned_abs().into(), RaftNode::default())
     }
 
     /// Replaces the log by a snapshot of `image` in which the log with this id is the only voter. That is one atomic write.

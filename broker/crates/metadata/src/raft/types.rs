@@ -2,6 +2,7 @@
 
 use std::io;
 
+use common::units::NodeId;
 use serde::{Deserialize, Serialize};
 
 use crate::{command::Command, outcome::Outcome};
@@ -19,7 +20,7 @@ openraft::declare_raft_types!(
 pub struct RaftNode {
     /// The id of the broker.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub broker: Option<i32>,
+    pub broker: Option<NodeId>,
     /// The address for other nodes: HOST:PORT.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub address: String,
@@ -27,13 +28,13 @@ pub struct RaftNode {
 
 impl RaftNode {
     /// Returns the id of the broker whose log has the id `id`.
-    pub(crate) fn broker_id(&self, id: NodeId) -> i32 {
+    pub(crate) fn broker_id(&self, id: RaftId) -> NodeId {
         self.broker
-            .unwrap_or_else(|| i32::try_from(id).unwrap_or(-1))
+            .unwrap_or_else(|| i32::try_from(id).map_or(NodeId::NONE, NodeId))
     }
 }
 
-pub(crate) type NodeId = u64;
+pub(crate) type RaftId = u64;
 pub(crate) type Entry = openraft::type_config::alias::EntryOf<Types>;
 pub(super) type LogId = openraft::type_config::alias::LogIdOf<Types>;
 pub(super) type Vote = openraft::type_config::alias::VoteOf<Types>;

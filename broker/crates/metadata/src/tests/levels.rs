@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use common::units::NodeId;
 use openraft::storage::RaftStateMachine;
 use peers::{Kind, level::Level};
 use serde_json::{Value, json};
@@ -13,7 +14,7 @@ use crate::raft::types::SnapshotMeta;
 
 fn declare() -> Command {
     Command::DeclareSettings {
-        node: 1,
+        node: NodeId(1),
         settings: SettingValues::new(),
     }
 }

@@ -114,6 +114,8 @@ fn next(waiting: &Mutex<Waiting>) -> Option<PathBuf> {
 
 #[cfg(test)]
 mod tests {
+    use common::units::NodeId;
+
     use std::fs;
 
     use storage::disk::RealDisk;
@@ -124,7 +126,7 @@ mod tests {
     #[test]
     fn deleted_folders_are_moved_at_once_and_removed_soon() {
         let dir = tempfile::tempdir().unwrap();
-        let data_dir = Arc::new(DataDir::open(dir.path(), 1).unwrap());
+        let data_dir = Arc::new(DataDir::open(dir.path(), NodeId(1)).unwrap());
         let deleted = DeletedFolders::new(Arc::clone(&data_dir), Arc::new(RealDisk));
         deleted.sweep();
         fs::create_dir_all(deleted.path().join("left/segments")).unwrap();

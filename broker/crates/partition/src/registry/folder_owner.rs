@@ -126,6 +126,8 @@ fn owner_path(dir: &Path) -> PathBuf {
 
 #[cfg(test)]
 mod tests {
+    use common::units::NodeId;
+
     use std::{collections::BTreeMap, sync::Arc};
 
     use metadata::PartitionState;
@@ -137,10 +139,10 @@ mod tests {
     #[test]
     fn a_folder_of_a_deleted_topic_has_an_owner_until_it_is_removed() {
         let partition = PartitionState {
-            leader: Some(1),
+            leader: Some(NodeId(1)),
             leader_epoch: 0,
-            replicas: vec![1],
-            isr: vec![1],
+            replicas: vec![NodeId(1)],
+            isr: vec![NodeId(1)],
             ..PartitionState::default()
         };
         let topic = |name: &str, partitions: usize| {

@@ -5,7 +5,7 @@
 
 use std::path::PathBuf;
 
-use common::units::PartitionKey;
+use common::units::{NodeId, PartitionKey};
 use metadata::{Image, PartitionState, Topic};
 use settings::UNCLEAN_ELECTIONS;
 use storage::{
@@ -52,7 +52,7 @@ pub fn waits_for_replica(
     image: &Image,
     topic: &Topic,
     partition: &PartitionState,
-    node: i32,
+    node: NodeId,
 ) -> bool {
     partition.isr == [node]
         && !image.allows_unclean_elections(&topic.configs, partition.replica_count() > 1)

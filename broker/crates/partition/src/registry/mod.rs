@@ -18,7 +18,7 @@ use std::{
     sync::{Arc, atomic::AtomicBool},
 };
 
-use common::units::{PartitionKey, TimestampMs, TopicId};
+use common::units::{NodeId, PartitionKey, TimestampMs, TopicId};
 use metadata::{Image, Topic};
 use parking_lot::{Mutex, RwLock};
 use scheduler::Clock;
@@ -54,7 +54,7 @@ pub struct RegistryOptions {
     /// The folder with the partition folders.
     pub data_dir: Arc<DataDir>,
     /// This node's id.
-    pub node_id: i32,
+    pub node_id: NodeId,
     /// Whether the node belongs to a cluster of several nodes.
     pub is_member: bool,
     /// The file system.
@@ -187,7 +187,7 @@ impl Registry {
     }
 
     /// Returns this node's id.
-    pub fn node_id(&self) -> i32 {
+    pub fn node_id(&self) -> NodeId {
         self.options.node_id
     }
 

@@ -2,7 +2,7 @@
 
 use std::{path::Path, sync::Arc};
 
-use common::units::{LeaderEpoch, Offset, PartitionKey};
+use common::units::{LeaderEpoch, NodeId, Offset, PartitionKey};
 use metadata::Topic;
 use replication::lacking_ids::Lack;
 use scheduler::{StoreOptions, TimerStore};
@@ -31,7 +31,7 @@ pub(super) struct Missing<'a> {
     pub(super) key: PartitionKey,
     pub(super) epoch: LeaderEpoch,
     /// The node that leads; `None` while there is no leader.
-    pub(super) leader: Option<i32>,
+    pub(super) leader: Option<NodeId>,
     pub(super) has_other_copy: bool,
     pub(super) lack: Option<Lack>,
     pub(super) config: Arc<TopicConfig>,

@@ -2,7 +2,7 @@
 
 use std::{fs, path::PathBuf};
 
-use common::units::Offset;
+use common::units::{NodeId, Offset};
 use metadata::{ClusterChange, Command, PartitionChange, PartitionState};
 use replication::repair::Condition;
 use scheduler::{ManualClock, StoreOptions, TimerStore};
@@ -17,7 +17,7 @@ use tokio_util::sync::CancellationToken;
 use super::*;
 use crate::testing::{HOUR, T0, World, new_disk};
 
-const NODE: i32 = 2;
+const NODE: NodeId = NodeId(2);
 const OLD: TopicId = TopicId::from_u128(1);
 const NEW: TopicId = TopicId::from_u128(2);
 
@@ -77,7 +77,7 @@ impl Node {
     }
 }
 
-fn create(image: &mut Image, topic_id: TopicId, replicas: &[i32]) {
+fn create(image: &mut Image, topic_id: TopicId, replicas: &[NodeId]) {
     image.apply(Command::CreateTopic {
         level: peers::level::Level::FIRST,
         name: "t".into(),
@@ -88,7 +88,7 @@ fn create(image: &mut Image, topic_id: TopicId, replicas: &[i32]) {
 }
 
 /// Gives the first topic other replicas, in a new epoch without a leader.
-fn change(image: &mut Image, replicas: &[i32], isr: &[i32]) {
+fn change(image: &mut Image, replicas: &[NodeId], isr: &[NodeId]) {
     let before = image.partition((OLD, 0)).unwrap();
     let change = PartitionChange {
         topic_id: OLD,
@@ -109,11 +109,11 @@ fn change(image: &mut Image, replicas: &[i32], isr: &[i32]) {
 }
 
 /// Returns a node that has lost the folder of a partition with this ISR.
-fn without_folder(isr: &[i32]) -> (Node, Image) {
+fn without_folder(isr: &[NodeId]) -> (Node, Image) {
     let (node, mut image) = (Node::new(), Image::of_three_nodes(&[]));
-    create(&mut image, OLD, &[3, NODE]);
+    create(&mut image, OLD, &[NodeId(3), NODE]);
     drop(node.create(&image));
-    change(&mut image, &[3, NODE], isr);
+    change(&mut image, &[NodeId(3), NODE], isr);
     fs::remove_dir_all(node.folder()).unwrap();
     (node, image)
 }
@@ -129,11 +129,11 @@ fn is_damaged(registry: &Registry) -> bool {
 
 #[tokio::test]
 async fn each_start_reports_a_lost_folder_until_the_replica_has_left_the_isr() {
-    let (node, mut image) = without_folder(&[3, NODE]);
+    let (node, mut image) = without_folder(&[NodeId(3), NODE]);
     assert!(is_damaged(&node.start(&image)));
     let registry = node.start(&image);
     assert!(is_damaged(&registry) && !node.folder().exists());
-    change(&mut image, &[3, NODE], &[3]);
+    change(&mut image, &[NodeId(3), NODE], &[NodeId(3)]);
     registry.reconcile(&image);
     assert!(!is_damaged(&registry) && is_open(&registry, OLD));
 }
@@ -169,16 +169,16 @@ async fn a_replica_leaves_the_isr_whatever_part_of_its_log_is_lost() {
     ];
     for lose in losses {
         let (node, mut image) = (Node::new(), Image::of_three_nodes(&[]));
-        create(&mut image, OLD, &[3, NODE]);
+        create(&mut image, OLD, &[NodeId(3), NODE]);
         node.create(&image).close();
         assert!(!is_damaged(&node.start(&image)));
         lose(&node);
         assert!(is_damaged(&node.start(&image)));
         let registry = node.start(&image);
-        change(&mut image, &[3, NODE], &[3, NODE]);
+        change(&mut image, &[NodeId(3), NODE], &[NodeId(3), NODE]);
         registry.reconcile(&image);
         assert!(is_damaged(&registry));
-        change(&mut image, &[3, NODE], &[3]);
+        change(&mut image, &[NodeId(3), NODE], &[NodeId(3)]);
         registry.reconcile(&image);
         assert!(!is_damaged(&registry) && is_open(&registry, OLD));
     }
@@ -188,7 +188,7 @@ async fn a_replica_leaves_the_isr_whatever_part_of_its_log_is_lost() {
 async fn a_node_that_was_killed_before_it_made_a_folder_stays_in_the_isr() {
     let (node, mut image) = (Node::new(), Image::of_three_nodes(&[]));
     drop(node.start(&image));
-    create(&mut image, OLD, &[3, NODE]);
+    create(&mut image, OLD, &[NodeId(3), NODE]);
     let registry = node.start(&image);
     assert!(!is_damaged(&registry) && is_open(&registry, OLD));
 }
@@ -196,9 +196,9 @@ async fn a_node_that_was_killed_before_it_made_a_folder_stays_in_the_isr() {
 #[tokio::test]
 async fn a_folder_that_is_being_restored_is_opened_by_the_next_start() {
     let (node, mut image) = (Node::new(), Image::of_three_nodes(&[]));
-    create(&mut image, OLD, &[3, NODE]);
+    create(&mut image, OLD, &[NodeId(3), NODE]);
     drop(node.create(&image));
-    change(&mut image, &[3, NODE], &[NODE]);
+    change(&mut image, &[NodeId(3), NODE], &[NODE]);
     let elsewhere = node.data_dir.path().join("elsewhere");
     RealDisk.rename(&node.folder(), &elsewhere).unwrap();
     let registry = node.start(&image);
@@ -211,7 +211,7 @@ async fn a_folder_that_is_being_restored_is_opened_by_the_next_start() {
 
 #[tokio::test]
 async fn a_power_loss_counts_for_a_log_that_is_not_open_yet() {
-    let (node, image) = without_folder(&[3, NODE]);
+    let (node, image) = without_folder(&[NodeId(3), NODE]);
     let registry = node.start(&image);
     assert!(!is_open(&registry, OLD));
     assert_eq!(registry.synced_late(&image), [(OLD, 0)].into());
@@ -221,7 +221,7 @@ async fn a_power_loss_counts_for_a_log_that_is_not_open_yet() {
 fn lead_elsewhere(image: &mut Image, edit: impl FnOnce(&mut PartitionState)) {
     let mut state = image.partition((OLD, 0)).unwrap().clone();
     let from_epoch = state.partition_epoch;
-    (state.leader, state.partition_epoch) = (Some(3), from_epoch + 1);
+    (state.leader, state.partition_epoch) = (Some(NodeId(3)), from_epoch + 1);
     state.leader_epoch += 1;
     edit(&mut state);
     let change = PartitionChange {
@@ -240,7 +240,7 @@ fn lead_elsewhere(image: &mut Image, edit: impl FnOnce(&mut PartitionState)) {
 async fn the_files_of_a_damaged_replica_outlast_kills_until_its_copy_is_in_sync() {
     for is_unclean in [false, true] {
         let (node, mut image) = (Node::new(), Image::of_three_nodes(&[]));
-        create(&mut image, OLD, &[3, NODE]);
+        create(&mut image, OLD, &[NodeId(3), NODE]);
         node.create(&image).close();
         let segment = "segments/00000000000000000000.log";
         fs::write(node.folder().join(segment), [7; 200]).unwrap();
@@ -257,7 +257,7 @@ async fn the_files_of_a_damaged_replica_outlast_kills_until_its_copy_is_in_sync(
         assert_eq!(conditions(&node.start(&image)), [Condition::Damaged]);
         assert!(kept().is_empty(), "it is still in the ISR");
         lead_elsewhere(&mut image, |state| {
-            (state.isr, state.damaged) = (vec![3], vec![NODE]);
+            (state.isr, state.damaged) = (vec![NodeId(3)], vec![NODE]);
         });
         drop(node.start(&image));
         let registry = node.start(&image);
@@ -278,7 +278,7 @@ async fn the_files_of_a_damaged_replica_outlast_kills_until_its_copy_is_in_sync(
 
 /// Moves the first topic away from the node, and deletes it. With `is_over`, the other nodes have removed their folders.
 fn move_and_delete(image: &mut Image, is_over: bool) {
-    change(image, &[1, 3], &[1, 3]);
+    change(image, &[NodeId(1), NodeId(3)], &[NodeId(1), NodeId(3)]);
     image.apply(Command::DeleteTopic { topic_id: OLD });
     if is_over {
         image.apply(Command::TopicFilesRemoved {
@@ -292,11 +292,11 @@ fn move_and_delete(image: &mut Image, is_over: bool) {
 async fn a_node_that_missed_a_move_and_a_deletion_removes_its_replica() {
     for (is_over, is_created_again) in [(false, false), (true, false), (true, true)] {
         let (node, mut image) = (Node::new(), Image::of_three_nodes(&[]));
-        create(&mut image, OLD, &[3, NODE]);
+        create(&mut image, OLD, &[NodeId(3), NODE]);
         let registry = node.create(&image);
         move_and_delete(&mut image, is_over);
         if is_created_again {
-            create(&mut image, NEW, &[3, NODE]);
+            create(&mut image, NEW, &[NodeId(3), NODE]);
         }
         assert!(registry.reconcile(&image).is_empty());
         assert!(!is_open(&registry, OLD));
@@ -308,20 +308,20 @@ async fn a_node_that_missed_a_move_and_a_deletion_removes_its_replica() {
 #[tokio::test]
 async fn a_start_removes_a_replica_whose_topic_other_nodes_are_deleting() {
     let (node, mut image) = (Node::new(), Image::of_three_nodes(&[]));
-    create(&mut image, OLD, &[3, NODE]);
+    create(&mut image, OLD, &[NodeId(3), NODE]);
     drop(node.create(&image));
     move_and_delete(&mut image, false);
-    create(&mut image, NEW, &[3, NODE]);
+    create(&mut image, NEW, &[NodeId(3), NODE]);
     assert!(is_open(&node.start(&image), NEW));
 }
 
 #[test]
 fn a_node_that_stops_takes_no_other_role() {
     let (node, mut image) = (Node::new(), Image::of_three_nodes(&[]));
-    create(&mut image, OLD, &[3, NODE]);
+    create(&mut image, OLD, &[NodeId(3), NODE]);
     let registry = node.create(&image);
     registry.close();
-    change(&mut image, &[3, NODE], &[NODE]);
+    change(&mut image, &[NodeId(3), NODE], &[NODE]);
     registry.reconcile(&image);
     assert_eq!(registry.offline(), []);
 }
@@ -330,7 +330,7 @@ fn a_node_that_stops_takes_no_other_role() {
 #[tokio::test]
 async fn a_replica_writes_its_timer_files_before_it_removes_segments() {
     let (node, mut image) = (Node::new(), Image::of_three_nodes(&[]));
-    create(&mut image, OLD, &[3, NODE]);
+    create(&mut image, OLD, &[NodeId(3), NODE]);
     let registry = node.create(&image);
     let replica = registry.following().pop().unwrap();
     let leader = World::open(new_disk(), T0, &[]).unwrap();

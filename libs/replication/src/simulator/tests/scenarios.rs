@@ -1,7 +1,9 @@
 //! Interleavings that a demonstration does not show. Each one violates an invariant as soon as the rule against it is broken.
 
+use common::units::NodeId;
+
 use super::*;
-use crate::{Millis, NodeId};
+use crate::Millis;
 
 const RECORD: Action = Action::Produce {
     due_in: None,
@@ -57,9 +59,9 @@ fn needs_rule(plan: &Plan, mutant: Mutant) {
 #[test]
 fn a_held_record_is_acked_when_the_isr_has_synced_it() {
     let plan = plan(
-        &[1, 2, 3],
+        &[NodeId(1), NodeId(2), NodeId(3)],
         300,
-        &[(600, held(2_000)), (900, Action::Kill(1, 500))],
+        &[(600, held(2_000)), (900, Action::Kill(NodeId(1), 500))],
     );
     needs_rule(&plan, Mutant::AckBeforeSync);
 }
@@ -67,16 +69,16 @@ fn a_held_record_is_acked_when_the_isr_has_synced_it() {
 /// Records of the next leader completed a wait for records that were truncated.
 #[test]
 fn a_deposed_leader_acks_nothing() {
-    let cut = |to| Action::Cut(1, to, 4_000);
+    let cut = |to| Action::Cut(NodeId(1), to, 4_000);
     let steps = [
-        (600, cut(2)),
-        (600, cut(3)),
-        (600, cut(0)),
+        (600, cut(NodeId(2))),
+        (600, cut(NodeId(3))),
+        (600, cut(NodeId(0))),
         (610, RECORD),
         (3_000, RECORD),
         (3_100, RECORD),
     ];
-    let plan = plan(&[1, 2, 3], 8, &steps);
+    let plan = plan(&[NodeId(1), NodeId(2), NodeId(3)], 8, &steps);
     needs_rule(&plan, Mutant::WaitOutlivesEpoch);
 }
 
@@ -85,10 +87,10 @@ fn a_deposed_leader_acks_nothing() {
 fn a_restarted_leader_gets_a_new_epoch() {
     let steps = [
         (600, RECORD),
-        (605, Action::LosePower(1, 100)),
+        (605, Action::LosePower(NodeId(1), 100)),
         (720, held(1_000)),
     ];
-    let plan = plan(&[1, 2, 3], 300, &steps);
+    let plan = plan(&[NodeId(1), NodeId(2), NodeId(3)], 300, &steps);
     needs_rule(&plan, Mutant::OldEpochAfterRestart);
 }
 
@@ -97,17 +99,21 @@ fn a_restarted_leader_gets_a_new_epoch() {
 fn a_replica_joins_with_all_that_the_last_leader_had_committed() {
     let steps = [
         (605, RECORD),
-        (850, Action::LoseDisk(2, 200)),
-        (880, Action::Kill(1, 3_000)),
+        (850, Action::LoseDisk(NodeId(2), 200)),
+        (880, Action::Kill(NodeId(1), 3_000)),
     ];
-    let plan = plan(&[1, 2], 150, &steps);
+    let plan = plan(&[NodeId(1), NodeId(2)], 150, &steps);
     needs_rule(&plan, Mutant::JoinBeforeEpochStart);
 }
 
 /// KAFKA-7415: without an entry for its epoch, a leader without records cannot tell who is in sync.
 #[test]
 fn a_leader_without_records_lets_replicas_join() {
-    let plan = plan(&[1, 2, 3], 8, &[(600, Action::Kill(1, 500))]);
+    let plan = plan(
+        &[NodeId(1), NodeId(2), NodeId(3)],
+        8,
+        &[(600, Action::Kill(NodeId(1), 500))],
+    );
     needs_rule(&plan, Mutant::NoEpochEntryAtTakeover);
 }
 
@@ -116,7 +122,7 @@ fn a_leader_without_records_lets_replicas_join() {
 fn a_log_that_has_lost_its_end_does_not_lead() {
     let history = |victim| {
         plan(
-            &[1, 2, 3],
+            &[NodeId(1), NodeId(2), NodeId(3)],
             8,
             &[(1_250, RECORD), (1_400, Action::LoseTail(victim, 100))],
         )
@@ -126,8 +132,8 @@ fn a_log_that_has_lost_its_end_does_not_lead() {
             .violation
             .is_some()
     };
-    assert!((1..=3).all(|victim| !violates(victim, None)));
-    assert!((1..=3).any(|victim| violates(victim, Some(Mutant::LeadWithoutComparison))));
+    assert!((1..=3).all(|victim| !violates(NodeId(victim), None)));
+    assert!((1..=3).any(|victim| violates(NodeId(victim), Some(Mutant::LeadWithoutComparison))));
 }
 
 /// Last replica standing: the others fail, then the last one loses its unsynced records.
@@ -135,15 +141,15 @@ fn a_log_that_has_lost_its_end_does_not_lead() {
 fn the_last_replica_standing_loses_nothing() {
     let steps = [
         (600, RECORD),
-        (900, Action::Kill(3, 3_000)),
-        (1_500, Action::Kill(2, 2_000)),
+        (900, Action::Kill(NodeId(3), 3_000)),
+        (1_500, Action::Kill(NodeId(2), 2_000)),
         (1_600, RECORD),
-        (2_000, Action::LosePower(1, 500)),
+        (2_000, Action::LosePower(NodeId(1), 500)),
     ];
     for acks_after_sync in [true, false] {
         let plan = Plan {
             acks_after_sync,
-            ..plan(&[1, 2, 3], 8, &steps)
+            ..plan(&[NodeId(1), NodeId(2), NodeId(3)], 8, &steps)
         };
         let outcome = run::<MemoryLog>(&plan, None, false);
         assert_eq!(outcome.violation, None);

@@ -1,11 +1,13 @@
+use common::units::NodeId;
+
 use super::*;
 
 /// Returns the status of a node at the address `n<node_id>:1`, which does not report what it has seen.
-pub(crate) fn status(node_id: i32, cluster: Option<&str>) -> Status {
+pub(crate) fn status(node_id: NodeId, cluster: Option<&str>) -> Status {
     let name = |id: &str| ClusterName::new(id, 0);
     Status {
         node_id,
-        process: u64::try_from(node_id).unwrap(),
+        process: u64::try_from(node_id.0).unwrap(),
         cluster: cluster.map(name),
         registered: BTreeMap::new(),
         waits_for: String::new(),
@@ -43,7 +45,7 @@ fn shared(nodes: &[&Status]) -> Vec<SeedAnswer> {
     nodes.iter().map(|node| answer("all:1", node)).collect()
 }
 
-fn having_seen(node_id: i32, seen: &[i32]) -> Status {
+fn having_seen(node_id: NodeId, seen: &[NodeId]) -> Status {
     Status {
         seen: Some(seen.iter().copied().collect()),
         ..status(node_id, None)
@@ -63,7 +65,7 @@ fn assert_waits(own: &Status, seeds: &[SeedAnswer], text: &str) {
 
 #[test]
 fn the_lowest_of_empty_nodes_forms_the_cluster_when_all_respond() {
-    let [a, b, c, d] = [1, 2, 3, 4].map(|id| status(id, None));
+    let [a, b, c, d] = [1, 2, 3, 4].map(|id| status(NodeId(id), None));
     let all = listed(&[&a, &b, &c, &d]);
     assert_eq!(next_step(&a, &all), founds(Some(3)));
     assert_waits(&b, &all, "n1:1 forms the cluster");
@@ -74,7 +76,7 @@ fn the_lowest_of_empty_nodes_forms_the_cluster_when_all_respond() {
 
 #[test]
 fn a_new_cluster_awaits_nodes_and_not_entries_of_the_seeds() {
-    let (a, b) = (status(1, None), status(2, None));
+    let (a, b) = (status(NodeId(1), None), status(NodeId(2), None));
     assert_eq!(next_step(&a, &listed(&[&a])), founds(Some(1)));
     let mut seeds = listed(&[&a, &b]);
     seeds.push(answer("alias:1", &b));
@@ -83,29 +85,30 @@ fn a_new_cluster_awaits_nodes_and_not_entries_of_the_seeds() {
 
 #[test]
 fn a_node_that_joins_awaits_the_others_unless_the_cluster_is_established() {
-    let awaited = |members: &[&Status]| match next_step(&status(3, None), &listed(members)) {
+    let awaited = |members: &[&Status]| match next_step(&status(NodeId(3), None), &listed(members))
+    {
         Step::Join { awaited_nodes, .. } => awaited_nodes,
         step => panic!("{step:?}"),
     };
     let founder = Status {
         awaited_nodes: Some(3),
-        ..status(1, Some("c"))
+        ..status(NodeId(1), Some("c"))
     };
-    assert_eq!(awaited(&[&founder, &status(2, None)]), Some(3));
-    assert_eq!(awaited(&[&founder, &status(2, Some("c"))]), None);
+    assert_eq!(awaited(&[&founder, &status(NodeId(2), None)]), Some(3));
+    assert_eq!(awaited(&[&founder, &status(NodeId(2), Some("c"))]), None);
 }
 
 #[test]
 fn a_node_that_is_no_seed_forms_no_cluster() {
-    let seeds = listed(&[&status(2, None), &status(3, None)]);
-    for own in [status(1, None), status(1, Some("c"))] {
+    let seeds = listed(&[&status(NodeId(2), None), &status(NodeId(3), None)]);
+    for own in [status(NodeId(1), None), status(NodeId(1), Some("c"))] {
         assert_waits(&own, &seeds, "not one of cluster.seeds");
     }
 }
 
 #[test]
 fn a_shared_name_needs_three_nodes_and_all_its_addresses() {
-    let [a, b, c] = [1, 2, 3].map(|id| status(id, None));
+    let [a, b, c] = [1, 2, 3].map(|id| status(NodeId(id), None));
     assert_waits(&a, &shared(&[&a]), "when 3 nodes respond, not 1");
     assert_waits(&a, &shared(&[&a, &b]), "when 3 nodes respond, not 2");
     let mut seeds = shared(&[&a, &b, &c]);
@@ -116,28 +119,38 @@ fn a_shared_name_needs_three_nodes_and_all_its_addresses() {
 
 #[test]
 fn a_node_does_not_advertise_the_address_of_another() {
-    let (own, member) = (status(1, None), status(2, Some("c")));
+    let (own, member) = (status(NodeId(1), None), status(NodeId(2), Some("c")));
     let seeds = [answer("n1:1", &own), answer("n1:1", &member)];
     assert_waits(&own, &seeds, "leads to node 2");
 }
 
 #[test]
 fn nodes_with_different_seeds_form_one_cluster() {
-    let first = having_seen(1, &[1, 2, 3]);
-    let [b, c, d] = [2, 3, 4].map(|id| having_seen(id, &[2, 3, 4]));
+    let first = having_seen(NodeId(1), &[NodeId(1), NodeId(2), NodeId(3)]);
+    let [b, c, d] = [2, 3, 4].map(|id| having_seen(NodeId(id), &[NodeId(2), NodeId(3), NodeId(4)]));
     let seeds = listed(&[&first, &b, &c]);
     assert_waits(&first, &seeds, "node 2 has not reached this node");
     assert_eq!(next_step(&b, &listed(&[&b, &c, &d])), founds(Some(3)));
     // Node 2 may be forming its cluster when node 3 finds node 1.
-    let (first, last) = (having_seen(1, &[1, 3, 5]), having_seen(5, &[1, 3, 5]));
-    let seeds = shared(&[&first, &having_seen(3, &[1, 2, 3, 4, 5]), &last]);
+    let (first, last) = (
+        having_seen(NodeId(1), &[NodeId(1), NodeId(3), NodeId(5)]),
+        having_seen(NodeId(5), &[NodeId(1), NodeId(3), NodeId(5)]),
+    );
+    let seeds = shared(&[
+        &first,
+        &having_seen(
+            NodeId(3),
+            &[NodeId(1), NodeId(2), NodeId(3), NodeId(4), NodeId(5)],
+        ),
+        &last,
+    ]);
     assert_waits(&first, &seeds, "node 3 has seen node 2");
 }
 
 #[test]
 fn a_node_is_remembered_until_its_address_has_another_id() {
     let seen = SeenNodes::default();
-    let [a, b, c, d] = [1, 2, 3, 4].map(|id| status(id, None));
+    let [a, b, c, d] = [1, 2, 3, 4].map(|id| status(NodeId(id), None));
     seen.observe(&shared(&[&a, &b, &c]));
     let outdated = shared(&[&b, &c, &d]);
     seen.observe(&outdated);
@@ -146,13 +159,19 @@ fn a_node_is_remembered_until_its_address_has_another_id() {
         ..b
     };
     assert_waits(&own, &outdated, "node 2 has seen node 1");
-    seen.observe(&shared(&[&Status { node_id: 5, ..a }]));
-    assert_eq!(seen.ids(), BTreeSet::from([2, 3, 4, 5]));
+    seen.observe(&shared(&[&Status {
+        node_id: NodeId(5),
+        ..a
+    }]));
+    assert_eq!(
+        seen.ids(),
+        BTreeSet::from([NodeId(2), NodeId(3), NodeId(4), NodeId(5)])
+    );
 }
 
 #[test]
 fn a_node_with_data_forms_the_cluster_and_the_others_join_it() {
-    let (a, b) = (status(1, None), status(2, Some("c")));
+    let (a, b) = (status(NodeId(1), None), status(NodeId(2), Some("c")));
     let mut seeds = listed(&[&a, &b]);
     seeds.push(silent("x:1"));
     assert_eq!(next_step(&b, &seeds), founds(None));
@@ -165,14 +184,14 @@ fn a_node_with_data_forms_the_cluster_and_the_others_join_it() {
 
 #[test]
 fn a_backup_from_before_the_cluster_forms_no_second_one() {
-    let (backup, member) = (status(1, Some("c")), status(2, Some("c")));
+    let (backup, member) = (status(NodeId(1), Some("c")), status(NodeId(2), Some("c")));
     let seeds = listed(&[&backup, &member]);
     assert_waits(&backup, &seeds, "a copy of an earlier state");
 }
 
 #[test]
 fn a_member_waits_only_if_most_seeds_refuse_it() {
-    let own = status(1, Some("c"));
+    let own = status(NodeId(1), Some("c"));
     let refuses = || SeedAnswer {
         status: Err(CallError::Refused {
             address: "x:1".into(),
@@ -185,17 +204,17 @@ fn a_member_waits_only_if_most_seeds_refuse_it() {
     let reason = why(&own, refuses());
     assert_eq!(reason.as_deref(), Some("x:1: another cluster"));
     assert_eq!(why(&own, silent("y:1")), None);
-    assert_eq!(why(&status(2, Some("c")), refuses()), None);
+    assert_eq!(why(&status(NodeId(2), Some("c")), refuses()), None);
 }
 
 #[test]
 fn nothing_is_decided_between_two_clusters_or_equal_ids() {
-    let own = status(3, None);
-    let two = listed(&[&status(1, Some("c")), &status(2, Some("d"))]);
+    let own = status(NodeId(3), None);
+    let two = listed(&[&status(NodeId(1), Some("c")), &status(NodeId(2), Some("d"))]);
     assert_waits(&own, &two, "cluster c, and n2:1 of cluster d");
     let same_id = Status {
         process: 9,
-        ..status(3, Some("c"))
+        ..status(NodeId(3), Some("c"))
     };
     assert_waits(&own, &[answer("s:1", &same_id)], "node.id 3");
 }

@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
+use common::units::NodeId;
 use metadata::Image;
 use replication::partition::Nodes;
 use tokio_util::sync::CancellationToken;
@@ -13,7 +14,7 @@ const CHECK_EVERY: Duration = Duration::from_secs(1);
 
 impl ReplicaManager {
     /// Notes the nodes whose disks or links would delay commits.
-    pub(crate) fn set_delaying_nodes(&self, nodes: BTreeSet<i32>) {
+    pub(crate) fn set_delaying_nodes(&self, nodes: BTreeSet<NodeId>) {
         *self.delaying_nodes.lock() = nodes;
     }
 

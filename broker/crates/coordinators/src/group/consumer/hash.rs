@@ -56,6 +56,8 @@ fn put_string(bytes: &mut Vec<u8>, text: &str) {
 
 #[cfg(test)]
 mod tests {
+    use common::units::NodeId;
+
     use std::collections::BTreeMap;
 
     use common::units::TopicId;
@@ -66,7 +68,7 @@ mod tests {
     fn image(partitions: usize, rack: Option<&str>) -> Image {
         let mut image = Image::default();
         image.apply(Command::RegisterBroker {
-            id: 1,
+            id: NodeId(1),
             host: "h".into(),
             port: 1,
             rack: rack.map(str::to_owned),
@@ -76,7 +78,7 @@ mod tests {
             level: peers::level::Level::FIRST,
             name: "topic-ü".into(),
             topic_id: TopicId::from_u64_pair(0x0123_4567_89ab_cdef, 0xfedc_ba98_7654_3210),
-            assignments: vec![vec![1]; partitions],
+            assignments: vec![vec![NodeId(1)]; partitions],
             configs: BTreeMap::new(),
         });
         image

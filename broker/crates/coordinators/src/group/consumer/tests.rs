@@ -9,7 +9,7 @@ use std::{
     sync::{Arc, Mutex},
 };
 
-use common::units::{TimestampMs, TopicId};
+use common::units::{NodeId, TimestampMs, TopicId};
 use kafka_compat::protocol::error::ResponseError as Kafka;
 use metadata::{Command, Image};
 use settings::{Config, LiveConfig, load};
@@ -101,7 +101,7 @@ impl World {
             level: peers::level::Level::FIRST,
             name: name.into(),
             topic_id,
-            assignments: vec![vec![1]; partitions],
+            assignments: vec![vec![NodeId(1)]; partitions],
             configs: BTreeMap::new(),
         });
     }

@@ -1,5 +1,6 @@
 //! Checks what the responses of a session have, and which sessions are kept.
 
+use common::units::NodeId;
 use kafka_compat::protocol::messages::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic};
 use metadata::Command;
 
@@ -115,7 +116,7 @@ fn a_session_remembers_the_name_of_a_topic_that_it_found_by_its_id() {
         level: peers::level::Level::FIRST,
         name: "t".into(),
         topic_id,
-        assignments: vec![vec![1]],
+        assignments: vec![vec![NodeId(1)]],
         configs: BTreeMap::new(),
     });
     let asked = |session, epoch| {

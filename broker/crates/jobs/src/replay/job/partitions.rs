@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use common::units::{PartitionKey, TopicId};
+use common::units::{NodeId, PartitionKey, TopicId};
 use metadata::{Image, Metadata, ProducerIds, ReplayJob};
 use partition::{OffsetAndEpoch, Partition, Registry, Slot, firing::fire_loop::FireHandle};
 use peers::Kind;
@@ -67,7 +67,7 @@ impl Partitions {
     }
 
     /// Returns the node that runs a job: the leader of its first source partition.
-    pub(super) fn owner(&self, image: &Image, job: &ReplayJob) -> i32 {
+    pub(super) fn owner(&self, image: &Image, job: &ReplayJob) -> NodeId {
         let own = self.context.registry.node_id();
         if self.context.registry.is_member() {
             owner(image, job).unwrap_or(own)
@@ -148,7 +148,7 @@ impl Partitions {
     }
 
     /// Returns the progress of the jobs that another node runs.
-    pub(super) async fn progress(&self, node: i32) -> Result<Vec<LiveProgress>, JobError> {
+    pub(super) async fn progress(&self, node: NodeId) -> Result<Vec<LiveProgress>, JobError> {
         let call: Call = (None, Request::Progress);
         match self.call_node(node, &call, &[], PROGRESS_TIMEOUT).await? {
             (Response::Progress(all), _) => Ok(all),
@@ -164,7 +164,7 @@ impl Partitions {
         Ok(())
     }
 
-    fn leader(&self, key: PartitionKey) -> Result<i32, JobError> {
+    fn leader(&self, key: PartitionKey) -> Result<NodeId, JobError> {
         let registry = &self.context.registry;
         if !registry.is_member() {
             return Ok(registry.node_id());
@@ -203,7 +203,7 @@ impl Partitions {
 
     async fn call_node(
         &self,
-        node: i32,
+        node: NodeId,
         call: &Call,
         records: &[Replayed],
         patience: Duration,
@@ -283,7 +283,7 @@ impl Partitions {
 }
 
 /// Returns the node that runs a job: the leader of its first source partition, or any live node if there is none.
-fn owner(image: &Image, job: &ReplayJob) -> Option<i32> {
+fn owner(image: &Image, job: &ReplayJob) -> Option<NodeId> {
     let leader = job.spec.spans.first().and_then(|span| {
         image.leader_of(PartitionKey {
             topic: job.spec.source_id,
@@ -308,7 +308,7 @@ mod tests {
         let mut image = Image::default();
         for id in [1, 2] {
             image.apply(Command::RegisterBroker {
-                id,
+                id: NodeId(id),
                 host: "h".into(),
                 port: 9092,
                 rack: None,
@@ -320,7 +320,7 @@ mod tests {
             level: peers::level::Level::FIRST,
             name: "source".into(),
             topic_id: source_id,
-            assignments: vec![vec![1], vec![2]],
+            assignments: vec![vec![NodeId(1)], vec![NodeId(2)]],
             configs: std::collections::BTreeMap::new(),
         });
         let job = |source_id, partition| ReplayJob {
@@ -334,9 +334,9 @@ mod tests {
             },
             ..ReplayJob::default()
         };
-        assert_eq!(owner(&image, &job(source_id, 0)), Some(1));
-        assert_eq!(owner(&image, &job(source_id, 1)), Some(2));
+        assert_eq!(owner(&image, &job(source_id, 0)), Some(NodeId(1)));
+        assert_eq!(owner(&image, &job(source_id, 1)), Some(NodeId(2)));
         // Any node can find out that the topic was deleted.
-        assert_eq!(owner(&image, &job(TopicId::nil(), 1)), Some(1));
+        assert_eq!(owner(&image, &job(TopicId::nil(), 1)), Some(NodeId(1)));
     }
 }

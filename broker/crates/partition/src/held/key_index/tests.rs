@@ -1,5 +1,6 @@
 use std::{fs, path::Path};
 
+use common::units::NodeId;
 use storage::data_dir::DataDir;
 use uuid::Uuid;
 
@@ -61,7 +62,7 @@ fn an_older_record_does_not_hide_that_the_index_is_ahead() {
 #[test]
 fn the_timers_are_removed_once_if_the_index_is_lost() {
     let dir = tempfile::tempdir().unwrap();
-    let data_dir = DataDir::open(dir.path(), 1).unwrap();
+    let data_dir = DataDir::open(dir.path(), NodeId(1)).unwrap();
     let timers = data_dir.partition_dir("t", 0).join("timers");
     let are_kept = || {
         fs::create_dir_all(&timers).unwrap();
@@ -121,7 +122,7 @@ fn an_index_has_all_synced_keys_or_the_timers_are_built_again() {
     'files: for number in 0.. {
         for damage in damages {
             let dir = tempfile::tempdir().unwrap();
-            let data_dir = DataDir::open(dir.path(), 1).unwrap();
+            let data_dir = DataDir::open(dir.path(), NodeId(1)).unwrap();
             // Each start moves the keys before it into a table file.
             for ids in [0..70u8, 70..140, 140..200] {
                 let index = KeyIndex::open_in(&data_dir).unwrap();
@@ -168,7 +169,7 @@ fn an_index_whose_manifest_ends_early_has_all_keys_or_is_built_again() {
         .flat_map(|n| (1..16).map(move |i| (n, i)))
     {
         let dir = tempfile::tempdir().unwrap();
-        let data_dir = DataDir::open(dir.path(), 1).unwrap();
+        let data_dir = DataDir::open(dir.path(), NodeId(1)).unwrap();
         for start in 0..starts {
             let index = KeyIndex::open_in(&data_dir).unwrap();
             for id in start * KEYS_PER_START..(start + 1) * KEYS_PER_START {

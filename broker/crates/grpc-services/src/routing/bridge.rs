@@ -12,7 +12,7 @@ use tokio::time::timeout;
 use tonic::{Status, codegen::http};
 
 use super::{Cluster, call::Call, divided::all_leaders, leader_of, response};
-use crate::{data::Body, errors::is_not_leader};
+use crate::data::Body;
 
 const GET: &str = "/chronos.admin.v1.ForwardService/GetForwardJob";
 /// How long a leader may take to answer.
@@ -57,14 +57,12 @@ impl Cluster {
         path: &str,
         request: &A::Request,
     ) -> Result<(NodeId, A), Status> {
-        let mut attempts = self.attempts();
-        loop {
-            let controller = self.nodes.broker.controller(&attempts.image());
-            match self.ask(controller, path, request.clone()).await {
-                Err(status) if is_not_leader(&status) && attempts.again().await => {}
-                answer => return Ok((controller, answer?)),
-            }
-        }
+        self.until_led(|image| async move {
+            let controller = self.nodes.broker.controller(&image);
+            let answer = self.ask(controller, path, request.clone()).await?;
+            Ok::<_, Status>((controller, answer))
+        })
+        .await
     }
 
     /// Lets the controller respond, and adds what the other leaders know.

@@ -9,7 +9,7 @@ use prost::Message;
 use proto::admin::v1 as pb;
 use tonic::{Status, codegen::http};
 
-use super::{Cluster, call::Call, is_moved, response};
+use super::{AttemptResult, Cluster, call::Call, response};
 use crate::{
     data::Body,
     errors::{is_not_leader, not_leader},
@@ -174,7 +174,7 @@ impl Cluster {
                         .await,
                 ),
             };
-            if !is_moved(&response) || !attempts.again().await {
+            if !response.has_missed_leader() || !attempts.again().await {
                 return response;
             }
         }

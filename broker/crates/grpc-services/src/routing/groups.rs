@@ -14,7 +14,7 @@ use super::{
     Cluster,
     call::Call,
     divided::{ByLeader, Divided, by_leader, no_leader},
-    is_moved, leader_of, response,
+    leader_of, response,
 };
 use crate::{data::Body, pages};
 
@@ -31,17 +31,14 @@ impl Cluster {
         let Some(request) = call.decode::<pb::ListGroupsRequest>() else {
             return self.respond_here(call).await;
         };
-        let mut attempts = self.attempts();
-        loop {
-            let leaders = by_leader(&attempts.image(), CONSUMER_OFFSETS, &[]);
-            let Some(leaders) = leaders else {
-                return self.respond_here(call).await;
-            };
-            let response = response(self.all_groups(call.path(), &request, leaders).await);
-            if !is_moved(&response) || !attempts.again().await {
-                return response;
+        let request = &request;
+        self.until_led(|image| async move {
+            match by_leader(&image, CONSUMER_OFFSETS, &[]) {
+                Some(leaders) => response(self.all_groups(call.path(), request, leaders).await),
+                None => self.respond_here(call).await,
             }
-        }
+        })
+        .await
     }
 
     async fn all_groups(

@@ -251,21 +251,31 @@ impl Cluster {
         }
     }
 
+    /// Repeats an attempt with the latest metadata while it reaches a node that does not lead. Returns the last result.
+    async fn until_led<F>(&self, attempt: impl Fn(Arc<Image>) -> F) -> F::Output
+    where
+        F: Future<Output: AttemptResult>,
+    {
+        let mut attempts = self.attempts();
+        loop {
+            let result = attempt(attempts.image()).await;
+            if !result.has_missed_leader() || !attempts.again().await {
+                return result;
+            }
+        }
+    }
+
     /// Lets the node respond that `leader` returns; without one, this node.
     async fn relay(
         &self,
         call: &Call,
         leader: impl Fn(&Image) -> Option<NodeId>,
     ) -> http::Response<Body> {
-        let mut attempts = self.attempts();
-        loop {
-            let leader = leader(&attempts.image()).filter(|id| *id != NodeId::NONE);
-            let leader = leader.unwrap_or(self.own_id());
-            let response = self.send(leader, call.request()).await;
-            if !is_moved(&response) || !attempts.again().await {
-                return response;
-            }
-        }
+        self.until_led(|image| {
+            let leader = leader(&image).filter(|id| *id != NodeId::NONE);
+            self.send(leader.unwrap_or(self.own_id()), call.request())
+        })
+        .await
     }
 }
 
@@ -320,6 +330,24 @@ impl Attempts {
     }
 }
 
+/// The result of one attempt of a call.
+trait AttemptResult {
+    /// Returns whether a node has refused the call, because it does not lead.
+    fn has_missed_leader(&self) -> bool;
+}
+
+impl AttemptResult for http::Response<Body> {
+    fn has_missed_leader(&self) -> bool {
+        Status::from_header_map(self.headers()).is_some_and(|status| is_not_leader(&status))
+    }
+}
+
+impl<T> AttemptResult for Result<T, Status> {
+    fn has_missed_leader(&self) -> bool {
+        self.as_ref().is_err_and(is_not_leader)
+    }
+}
+
 /// Sends a request, and returns the first message of the response.
 async fn ask<Q, A, F>(path: &str, request: Q, send: impl Fn(HttpRequest) -> F) -> Result<A, Status>
 where
@@ -354,11 +382,6 @@ where
     let codec = Codec::<Q, A>::default();
     let response = client.server_streaming(request, path, codec).await?;
     Ok(response.into_inner())
-}
-
-/// Returns whether a call had no effect, because the node does not lead the partition.
-fn is_moved(response: &http::Response<Body>) -> bool {
-    Status::from_header_map(response.headers()).is_some_and(|status| is_not_leader(&status))
 }
 
 /// Returns the id of the node that leads a partition; -1 if none does, and `None` if there is no such partition.

@@ -16,7 +16,7 @@ use super::{
     Cluster,
     call::Call,
     divided::{by_leader, no_leader},
-    encode, is_moved,
+    encode,
     replay_part::Part,
 };
 use crate::{
@@ -56,17 +56,14 @@ impl Cluster {
         partitions: &[i32],
         merged: impl Fn(Arc<Image>) -> F,
     ) -> http::Response<Body> {
-        let mut attempts = self.attempts();
-        loop {
-            let image = attempts.image();
-            let response = match self.only_leader(&image, topic, partitions) {
+        let merged = &merged;
+        self.until_led(|image| async move {
+            match self.only_leader(&image, topic, partitions) {
                 Some(leader) => self.send(leader, call.request()).await,
                 None => merged(image).await,
-            };
-            if !is_moved(&response) || !attempts.again().await {
-                return response;
             }
-        }
+        })
+        .await
     }
 }
 

@@ -1,9 +1,10 @@
 //! Held records of several leaders.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
 
 use common::units::{DueTime, ScheduleId};
 use futures::StreamExt;
+use metadata::Image;
 use partition::held::firing_order::Position;
 use prost::Message;
 use proto::admin::v1 as pb;
@@ -19,7 +20,6 @@ use crate::{
     conversions,
     data::Body,
     encoded,
-    errors::is_not_leader,
     pages::{self, Place},
     schedule,
 };
@@ -40,21 +40,18 @@ impl Cluster {
         let count = move || {
             let (cluster, path, request) = (cluster.clone(), path.clone(), request.clone());
             async move {
-                let mut attempts = cluster.attempts();
-                loop {
-                    let image = attempts.image();
-                    let counts = cluster
-                        .merged(&path, &request, &image, &mut Progress::default())
-                        .await;
-                    if !counts.as_ref().is_err_and(is_not_leader) || !attempts.again().await {
-                        return counts;
-                    }
-                }
+                let (cluster, path, request) = (&cluster, &path, &request);
+                let count = |image: Arc<Image>| async move {
+                    cluster
+                        .merged(path, request, &image, &mut Progress::default())
+                        .await
+                };
+                cluster.until_led(count).await
             }
         };
         let counts = schedule::watch(self.nodes.stopped.clone(), interval, count);
         let counts = counts.map(|counts| counts.map(|counts| encode(&counts)));
-        encoded::response(counts, std::sync::Arc::default())
+        encoded::response(counts, Arc::default())
     }
 }
 

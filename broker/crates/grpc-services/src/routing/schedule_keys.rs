@@ -1,5 +1,7 @@
 //! Schedule keys in the partitions of several leaders.
 
+use std::sync::Arc;
+
 use common::units::NodeId;
 use metadata::Image;
 use proto::admin::v1 as pb;
@@ -28,14 +30,11 @@ impl Cluster {
         let Some(request) = call.decode::<pb::UpsertScheduleRequest>() else {
             return self.respond_here(call).await;
         };
-        let mut attempts = self.attempts();
-        loop {
-            let image = attempts.image();
-            let stored = self.upsert(call.path(), request.clone(), &image).await;
-            if !stored.as_ref().is_err_and(is_not_leader) || !attempts.again().await {
-                return response(stored);
-            }
-        }
+        let request = &request;
+        let upsert = |image: Arc<Image>| async move {
+            self.upsert(call.path(), request.clone(), &image).await
+        };
+        response(self.until_led(upsert).await)
     }
 
     /// Lets the leader of a held record respond. A request with a schedule key searches all partitions for the record first.

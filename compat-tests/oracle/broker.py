@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Any
 
 from harness.addresses import free_port
-from harness.environment import COMPAT_TESTS
+from harness.kafka_peer import launch
 from harness.node import DidNotStart, Node
 from harness.wire import codec
 from harness.wire.connection import Closed, Connection, Silent
@@ -95,18 +95,13 @@ def _listeners(ports: dict[str, int]) -> dict[str, str]:
 
 
 def start_kafka(settings: dict[str, str], sasl: bool = False) -> Broker:
-    """A real Kafka, by `peers/kafka-peer`, which becomes the Java process itself (exec)."""
+    """Starts a real Kafka, and does not wait for it."""
     # The controller and the SASL listeners take the next three ports.
     folder, port = tempfile.mkdtemp(prefix="oracle-kafka-", dir=FOLDERS), free_port(4)
     if sasl:
         ports = {"PLAINTEXT": port, **_sasl_ports(port)}
         settings = {**settings, **_listeners({**ports, "CONTROLLER": port + 1}), "advertised.listeners": _listeners(ports)["listeners"]}
-    command = ["nice", "-n", "5", str(COMPAT_TESTS / "peers/kafka-peer"), "start", f"{folder}/d", str(port), "512m"]
-    command += [f"{k}={v}" for k, v in settings.items()]
-    with open(f"{folder}/log", "wb") as log:
-        # The compiler that starts quickly: a run is over before the other one has paid for itself.
-        env = {**os.environ, "JAVA_TOOL_OPTIONS": "-XX:TieredStopAtLevel=1"}
-        process = subprocess.Popen(command, stdout=log, stderr=log, start_new_session=True, env=env)
+    process = launch(Path(folder), port, [f"{k}={v}" for k, v in settings.items()], ["setsid", "nice", "-n", "5"])
     broker = Broker("kafka", "127.0.0.1", port, process, folder)
     broker.sasl_ports = _sasl_ports(port) if sasl else {}
     return broker

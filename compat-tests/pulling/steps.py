@@ -15,7 +15,8 @@ from confluent_kafka.admin import ScramCredentialInfo, ScramMechanism, UserScram
 from backups.steps import ctl
 from harness.addresses import free_port
 from harness.clients import admin, answers, create_topic, producer, read_all
-from harness.environment import COMPAT_TESTS, chronosctl
+from harness.environment import chronosctl
+from harness.kafka_peer import launch
 from harness.needs import need_kafka
 from harness.node import Node
 from harness.waiting import WAIT_S, wait_until
@@ -38,12 +39,13 @@ class Kafka:
 
     def __init__(self, folder: Path, *settings: str) -> None:
         need_kafka()
-        self.folder, port = folder / "kafka", free_port(3)
-        self.address, self.controller, self.secured = (f"127.0.0.1:{port + more}" for more in range(3))
+        self.folder = folder / "kafka"
+        self.port = free_port(3)
+        self.address, self.controller, self.secured = (f"127.0.0.1:{self.port + more}" for more in range(3))
         self.folder.mkdir(parents=True)
         own = [setting.format(plain=self.address, controller=self.controller, secured=self.secured) for setting in settings]
         quick = ["num.partitions=1", "broker.session.timeout.ms=6000", "broker.heartbeat.interval.ms=300"]
-        self.command = [COMPAT_TESTS / "peers/kafka-peer", "start", self.folder, str(port), "512m", *quick, *own]
+        self.settings = [*quick, *own]
 
     def broker(self, node_id: int, *settings: str) -> Kafka:
         """Returns a further broker. All need the same variable CLUSTER_ID."""
@@ -61,8 +63,7 @@ class Kafka:
         shutil.rmtree(self.folder / "data")
 
     def start(self) -> None:
-        with (self.folder / "log").open("ab") as log:
-            self.process = subprocess.Popen(self.command, stdout=log, stderr=log, env=os.environ | {"JAVA_TOOL_OPTIONS": "-XX:TieredStopAtLevel=1"})
+        self.process = launch(self.folder, self.port, self.settings)
         answers(self.address, 3 * WAIT_S)
 
     def kill(self) -> None:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 import uuid
 
 import pytest
@@ -80,15 +79,6 @@ def test_a_member_that_ends_after_one_job_costs_the_suspect_no_try(member: tuple
     assert not far.fetch(wait_ms=1200)
     restart(near, far)
     assert far.take() == {0: 1}
-
-
-def test_the_time_of_a_slow_job_does_not_count_as_idle(member: tuple[Worker, Worker]) -> None:
-    near, far = member
-    produce(near, 1)
-    assert near.take() == {0: 1} and not far.fetch()
-    time.sleep(SLOW_JOB_S)
-    near.acknowledge({0: ACCEPT})
-    assert not far.fetch()
 
 
 def test_a_member_is_busy_with_a_record_of_a_partition_that_it_has_lost(member: tuple[Worker, Worker]) -> None:

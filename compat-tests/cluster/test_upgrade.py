@@ -58,6 +58,12 @@ OF_LAST_RELEASE, BEFORE_FINISH = "of-last-release", "before-finish"
 OF_LEVEL_2 = "bb844d0c"
 
 
+class AcceptedForwardJob(ForwardJob):
+    """The target refuses no record, because a redrive needs a finished upgrade."""
+
+    has_dead_letters = False
+
+
 class KeptSchedules(Schedules):
     """Schedules in a topic that removes nothing."""
 
@@ -261,7 +267,7 @@ def upgrade(cluster: Cluster, old: str, resources: contextlib.ExitStack) -> list
     run = Run(cluster, Records(cluster.bootstrap, rng), rng, 1)
     upgrading = Upgrade(run, old)
     world = World(cluster, rng, resources)
-    loads = [load(world) for load in (ShareGroups, KeptSchedules, ForwardJob)]
+    loads = [load(world) for load in (ShareGroups, KeptSchedules, AcceptedForwardJob)]
     parts = [PARTS["groups"], FlushedTransactions, PARTS["copier"], *(lambda *_, load=load: load for load in loads)]
     wrong = run_parts(run, lambda _: upgrading.steps(), parts) or upgrading.acks.lost()
     if not wrong:

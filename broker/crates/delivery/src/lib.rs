@@ -41,4 +41,4 @@ pub use share_partition::{Acquired, Fetched, PendingCommit, RESPONSE_BYTES_MAX};
 pub use state::{LetterPosition, LetterSet, ParkedSummary, StateChange, StateStore};
 pub use subscription::{Answer, Ended, InFlight, Locked, Subscriber, Subscription};
 pub use unconfirmed::Unconfirmed;
-pub use window::{Budget, Holder, RecordState, RedriveOutcome, Unfinished};
+pub use window::{Budget, Holder, OnlyRecord, RecordState, RedriveOutcome, Unfinished};

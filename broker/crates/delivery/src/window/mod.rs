@@ -9,6 +9,7 @@
 //! The window has only the unfinished records. Every other offset below its end is finished or has no record. Each change that must be stored
 //! raises its version; nothing is ever rolled back.
 
+mod budget;
 mod closing;
 mod control;
 mod failures;
@@ -28,20 +29,20 @@ use std::{
     ops::Range,
 };
 
-use common::units::PartitionKey;
 use coordinators::group::Refused;
 use kafka_compat::protocol::error::ResponseError as Kafka;
 
+pub use self::{
+    budget::{Budget, OnlyRecord},
+    control::{RecordState, RedriveOutcome, Unfinished},
+    runs::Holder,
+};
 pub(crate) use self::{
     closing::Suspect,
     control::Source,
     keys::Backlog,
     order::{BatchKeys, RecordKey},
     rules::Rules,
-};
-pub use self::{
-    control::{RecordState, RedriveOutcome, Unfinished},
-    runs::Holder,
 };
 use self::{
     keys::Keys,
@@ -54,35 +55,6 @@ use crate::{
 };
 
 pub(crate) const ALL: Range<i64> = 0..i64::MAX;
-
-/// The remaining limits of a fetch, for all its partitions together.
-#[derive(Clone, Copy, Debug, Default)]
-#[expect(clippy::struct_excessive_bools, reason = "independent conditions")]
-pub struct Budget {
-    /// The records that are left.
-    pub records: i64,
-    /// Whether a batch is cut at that number.
-    pub is_strict: bool,
-    /// The bytes that are left. The first batch may have more.
-    pub bytes: usize,
-    /// The preferred length of a range of acquired records.
-    pub range_len: i64,
-    /// Whether a record was acquired.
-    pub is_used: bool,
-    /// Whether a subscription works on other records, so that it gets none that must run alone.
-    pub is_busy: bool,
-    /// The only record that may be acquired.
-    pub suspect: Option<OnlyRecord>,
-    /// Whether all nodes give the member no other record.
-    pub is_isolated: bool,
-}
-
-/// The record to which a budget is limited.
-#[derive(Clone, Copy, Debug)]
-pub struct OnlyRecord {
-    pub(crate) partition: PartitionKey,
-    pub(crate) offset: i64,
-}
 
 /// Numbers of records that the metrics do not have yet.
 #[derive(Debug, Default)]

@@ -259,7 +259,8 @@ mod tests {
 
     #[test]
     fn a_member_that_stays_alone_leads_only_if_nothing_shows_a_loss() {
-        let (whole, behind) = (log(NodeId(1), 200), log(NodeId(3), 50));
+        let whole = log(NodeId(1), 200);
+        let behind = log(NodeId(3), 50);
         let cut = CandidateLog {
             is_cut: true,
             ..whole

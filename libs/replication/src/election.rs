@@ -269,10 +269,8 @@ mod tests {
 
     #[test]
     fn a_leader_whose_log_cannot_continue_gives_the_partition_up() {
-        let (mut partition, nodes) = (
-            ConfiguredPartition::new(&[NodeId(1), NodeId(2)], 2),
-            nodes(2, &[]),
-        );
+        let mut partition = ConfiguredPartition::new(&[NodeId(1), NodeId(2)], 2);
+        let nodes = nodes(2, &[]);
         set_offline(&mut partition, &nodes, NodeId(1), true, &[]);
         assert_eq!(
             (partition.leader, partition.leader_epoch),
@@ -374,7 +372,9 @@ mod tests {
     #[test]
     fn an_empty_node_does_not_win_while_the_survivor_of_a_recovery_is_away() {
         let mut partition = ConfiguredPartition::new(&[NodeId(1), NodeId(2), NodeId(3)], 2);
-        (partition.isr, partition.leader, partition.survivor) = (vec![], None, Some(NodeId(1)));
+        partition.isr = vec![];
+        partition.leader = None;
+        partition.survivor = Some(NodeId(1));
         let logs = [(1, 0, 15), (2, -1, 0)].map(|(node, last_epoch, log_end)| CandidateLog {
             node: NodeId(node),
             last_epoch,

@@ -204,7 +204,8 @@ mod tests {
     #[test]
     fn a_partition_with_one_replica_does_not_wait_for_the_survivor_of_a_recovery() {
         let mut partition = ConfiguredPartition::new(&[NodeId(1), NodeId(2), NodeId(3)], 2);
-        (partition.isr, partition.survivor) = (vec![NodeId(1)], Some(NodeId(1)));
+        partition.isr = vec![NodeId(1)];
+        partition.survivor = Some(NodeId(1));
         move_to(&mut partition, vec![NodeId(1), NodeId(2)]);
         assert_eq!(partition.survivor, Some(NodeId(1)));
         move_to(&mut partition, vec![NodeId(1)]);
@@ -284,13 +285,12 @@ mod tests {
 
     #[test]
     fn a_move_keeps_the_only_intact_replica() {
-        let (mut unproven, nodes) = (
-            ConfiguredPartition::new(&[NodeId(1), NodeId(2)], 2),
-            nodes(2, &[]),
-        );
+        let mut unproven = ConfiguredPartition::new(&[NodeId(1), NodeId(2)], 2);
+        let nodes = nodes(2, &[]);
         reassign(&mut unproven, &[NodeId(2)]);
         let mut damaged = unproven.clone();
-        (unproven.unproven, damaged.damaged) = (vec![NodeId(2)], vec![NodeId(2)]);
+        unproven.unproven = vec![NodeId(2)];
+        damaged.damaged = vec![NodeId(2)];
         assert!(!complete_reassignment(&mut unproven, &nodes));
         assert!(!complete_reassignment(&mut damaged, &nodes));
     }

@@ -58,7 +58,7 @@ pub struct NotAcked {
 }
 
 /// Returns the partition of a batch, given the number of partitions.
-pub type Place<'a> = &'a (dyn Fn(usize) -> i32 + Sync);
+pub type ChoosePartition<'a> = &'a (dyn Fn(usize) -> i32 + Sync);
 
 /// A producer for one topic, with `acks=all`.
 #[derive(Debug)]
@@ -112,7 +112,7 @@ impl Producer {
     pub async fn send(
         &mut self,
         records: &[Record<'_>],
-        place: Place<'_>,
+        place: ChoosePartition<'_>,
     ) -> Result<Vec<Ack>, NotAcked> {
         loop {
             let mut batch = Batch::default();
@@ -160,7 +160,7 @@ impl Producer {
     async fn send_to_leader(
         &mut self,
         batch: Bytes,
-        place: Place<'_>,
+        place: ChoosePartition<'_>,
     ) -> anyhow::Result<PartitionProduceResponse> {
         let mut retry = Retry::every(RETRY_EVERY).within(TIMEOUT);
         loop {
@@ -209,7 +209,10 @@ impl Producer {
     }
 
     /// Chooses a partition, and connects to its leader. Returns the connections, the partition and the leader.
-    async fn find_leader(&mut self, place: Place<'_>) -> anyhow::Result<(Cluster, i32, i32)> {
+    async fn find_leader(
+        &mut self,
+        place: ChoosePartition<'_>,
+    ) -> anyhow::Result<(Cluster, i32, i32)> {
         let mut cluster = match self.idle.take() {
             Some((cluster, since)) if since.elapsed() < IDLE_MAX => cluster,
             _ => Cluster::connect(&self.bootstrap).await?,

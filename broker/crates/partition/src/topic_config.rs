@@ -229,10 +229,8 @@ mod tests {
                 .log_config()
                 .segment_ms
         };
-        let (compact, lag) = (
-            ("cleanup.policy", "compact,delete"),
-            ("max.compaction.lag.ms", "3000"),
-        );
+        let compact = ("cleanup.policy", "compact,delete");
+        let lag = ("max.compaction.lag.ms", "3000");
         assert_eq!(resolved(&[compact, lag]), 3_000);
         assert_eq!(resolved(&[compact, lag, ("segment.ms", "2000")]), 2_000);
         assert_eq!(resolved(&[lag]), 604_800_000);

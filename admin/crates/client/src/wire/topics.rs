@@ -37,7 +37,8 @@ pub async fn create_topic(
         .topics
         .first()
         .context("the broker returned no topic")?;
-    let (code, message) = (Code(created.error_code), created.error_message.as_ref());
+    let code = Code(created.error_code);
+    let message = created.error_message.as_ref();
     Ok((
         code,
         code.check(message, Operation::Create, Resource::topic(name)),

@@ -31,7 +31,7 @@ const FIRST_PROBE_DISTANCE: i64 = 1_024;
 /// Each further failed probe multiplies the distance by this factor.
 const PROBE_FACTOR: i64 = 16;
 
-/// What the reader of the session does with a partition.
+/// The state of a partition in the session's reader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Phase {
     /// The reader does not have the partition, or has begun too late. The next reader gets it.

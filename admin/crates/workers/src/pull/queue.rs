@@ -35,7 +35,7 @@ impl Entry<'_> {
     }
 }
 
-/// What happens next with the first entries of a queue.
+/// The next action for the first entries of a queue.
 #[derive(Debug, Default, PartialEq, Eq)]
 enum Next {
     /// They are sent with the next round.

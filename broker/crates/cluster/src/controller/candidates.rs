@@ -206,7 +206,8 @@ mod tests {
 
     #[test]
     fn the_wait_does_not_run_while_a_member_opens_its_logs() {
-        let (image, start) = (image_with(&[NodeId(1), NodeId(2)]), Instant::now());
+        let image = image_with(&[NodeId(1), NodeId(2)]);
+        let start = Instant::now();
         let mut candidates = Candidates::default();
         candidates.report(2, &reported(NodeId(2), 4, 10), start);
         candidates.report(3, &reported(NodeId(3), 4, 20), start);

@@ -215,7 +215,8 @@ mod tests {
         let mut before = PartitionState::new(vec![NodeId(1), NodeId(2)]);
         before.isr = vec![NodeId(1)];
         let changes = differences(&before, &PartitionState::new(vec![NodeId(2)]));
-        let (from, to) = (vec![NodeId(1), NodeId(2)], vec![NodeId(2)]);
+        let from = vec![NodeId(1), NodeId(2)];
+        let to = vec![NodeId(2)];
         let leader = Change::Leader {
             from: NodeId(1),
             to: NodeId(2),

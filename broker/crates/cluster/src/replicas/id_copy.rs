@@ -61,11 +61,9 @@ impl ReplicaManager {
             if replica.preparation.has_copied_ids() || silent.contains(&replica.leader) {
                 continue;
             }
-            let (topic, partition, leader) = (
-                &*replica.topic,
-                replica.key.index,
-                replica.leader.map(|node| node.0),
-            );
+            let topic = &*replica.topic;
+            let partition = replica.key.index;
+            let leader = replica.leader.map(|node| node.0);
             let error = match self.copy_ids_of(&replica).await {
                 Ok(ids) => {
                     info!(

@@ -1,6 +1,6 @@
 //! Checks the invariants of a whole window. Tests do that after each step.
 
-use super::{ALL, Window, keys::Place, runs::Lock};
+use super::{ALL, Window, keys::KeyPermit, runs::Lock};
 
 impl Window {
     /// Panics if the window breaks a rule that holds between any two of its methods.
@@ -21,7 +21,7 @@ impl Window {
                 );
                 let is_free = matches!(record.lock, Lock::Free { .. });
                 assert!(
-                    !is_free || self.keys.place_of(offset) != Place::Blocked,
+                    !is_free || self.keys.place_of(offset) != KeyPermit::Blocked,
                     "record {offset} is offered only with a place"
                 );
             }
@@ -34,7 +34,7 @@ impl Window {
         for offset in self.ahead.iter().copied() {
             assert_eq!(
                 self.keys.place_of(offset),
-                Place::Blocked,
+                KeyPermit::Blocked,
                 "record {offset} is read ahead only while it is blocked"
             );
             assert!(

@@ -10,7 +10,7 @@ pub(crate) type KeyHash = u64;
 
 /// Whether the key of an unfinished record lets members get it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Place {
+pub(super) enum KeyPermit {
     /// The record has one of the places of its key, or it has no key.
     Granted,
     /// Other records have all places of its key.
@@ -69,37 +69,37 @@ pub(super) struct Keys {
 
 impl Keys {
     /// Adds a record, and gives it a place if its key has a free one.
-    pub(super) fn add(&mut self, offset: i64, key: Option<KeyHash>) -> Place {
+    pub(super) fn add(&mut self, offset: i64, key: Option<KeyHash>) -> KeyPermit {
         let Some(key) = key else {
-            return Place::Granted;
+            return KeyPermit::Granted;
         };
         self.key_of.insert(offset, key);
         let queue = self.queues.entry(key).or_default();
         if queue.taken < self.limit {
             queue.taken += 1;
             queue.placed.push(offset);
-            Place::Granted
+            KeyPermit::Granted
         } else {
             queue.block(offset);
-            Place::Blocked
+            KeyPermit::Blocked
         }
     }
 
     /// Returns whether a record has a place.
-    pub(super) fn place_of(&self, offset: i64) -> Place {
+    pub(super) fn place_of(&self, offset: i64) -> KeyPermit {
         let is_blocked = |queue: &Queue| queue.blocked.binary_search(&offset).is_ok();
         if self.unread.contains(&offset) {
-            Place::KeyUnknown
+            KeyPermit::KeyUnknown
         } else if self.queue_of(offset).is_some_and(is_blocked) {
-            Place::Blocked
+            KeyPermit::Blocked
         } else {
-            Place::Granted
+            KeyPermit::Granted
         }
     }
 
     /// Returns whether a record has no place, or may have none.
     pub(super) fn blocks(&self, offset: i64) -> bool {
-        self.place_of(offset) != Place::Granted
+        self.place_of(offset) != KeyPermit::Granted
     }
 
     fn queue_of(&self, offset: i64) -> Option<&Queue> {

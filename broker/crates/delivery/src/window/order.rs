@@ -1,4 +1,4 @@
-//! Keeps the order of each key (ADR 27). A key has `chronos.share.key.concurrency` places, and members get only records that have a [`Place`].
+//! Keeps the order of each key (ADR 27). A key has `chronos.share.key.concurrency` places, and members get only records that have a [`KeyPermit`].
 //!
 //! ```text
 //! new ──its key has a free place───────────────────────────────> placed ──finished, committed──> the place goes to the next record
@@ -12,7 +12,7 @@ use std::{mem::take, ops::Range};
 
 use super::{
     ALL, Rules, Window,
-    keys::{Backlog, KeyHash, Keys, Place},
+    keys::{Backlog, KeyHash, KeyPermit, Keys},
     runs::{Lock, Record},
 };
 use crate::state::ParkedRecord;
@@ -148,7 +148,7 @@ impl Window {
             && batch.span.contains(&offset)
             && self.copy_of(offset).is_some() == is_copy
         {
-            if self.keys.place_of(offset) == Place::KeyUnknown {
+            if self.keys.place_of(offset) == KeyPermit::KeyUnknown {
                 // A removed record has no key. The next fetch gives it up.
                 self.learn_key_of_begun(offset, batch.key_at(offset), rules);
             } else {
@@ -162,7 +162,7 @@ impl Window {
     fn learn_key_of_begun(&mut self, offset: i64, key: Option<KeyHash>, rules: &Rules) {
         self.keys.unread.remove(&offset);
         let place = self.keys.add(offset, key);
-        if place == Place::Blocked {
+        if place == KeyPermit::Blocked {
             let later = self.keys.placed_behind(offset);
             if let Some(waiting) = later.filter(|at| !self.is_acquired(*at)).max() {
                 self.give_way(waiting, rules);
@@ -207,7 +207,7 @@ impl Window {
         for RecordKey { offset, key } in records.by_ref().take(space.min(parkable)) {
             self.end = offset + 1;
             let place = self.keys.add(offset, key);
-            if place == Place::Granted {
+            if place == KeyPermit::Granted {
                 placed.push(offset);
             } else {
                 self.ahead.push(offset);

@@ -40,7 +40,9 @@ impl Cluster {
         let count = move || {
             let (cluster, path, request) = (cluster.clone(), path.clone(), request.clone());
             async move {
-                let (cluster, path, request) = (&cluster, &path, &request);
+                let cluster = &cluster;
+                let path = &path;
+                let request = &request;
                 let count = |image: Arc<Image>| async move {
                     cluster
                         .merged(path, request, &image, &mut Progress::default())

@@ -91,8 +91,8 @@ def test_searches_cover_all_topics_and_records_are_postponed(node: Node, browser
         assert column(page, "records", 5) == ['{"id":42,"name":"Zoë Müller"}'] * 4
         click(page, "b")
         before = due()
-        click(page, "Move all")
-        assert confirm(page, by="1h") == "Moved 2 records."
+        click(page, "Reschedule all")
+        assert confirm(page, by="1h") == "Rescheduled 2 records."
         assert due() == [at + 3_600_000 for at in before]
         table = page.request.get("export?topic=b&of=held&as=csv&key=007").text()
         assert [row["key"] for row in csv.DictReader(io.StringIO(table))] == ["'007"] * 2

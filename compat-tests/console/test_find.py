@@ -171,7 +171,7 @@ def test_an_edit_edits_and_reviews_show_what_defaults_decide(node: Node, browser
             ("replay?topic=narrow&into=wide", {}, "have 1 and 6 partitions"),
             ("change-setting?topic=wide&name=retention.ms", {"value": "8d"}, "to 691200000"),
             ("change-setting?topic=wide&name=retention.ms", {}, "stays the same"),
-            ("change-setting?topic=wide&name=chronos.schedule.enable", {"value": "false"}, "goes out at once"),
+            ("change-setting?topic=wide&name=chronos.schedule.enable", {"value": "false"}, "is delivered at once"),
             ("change-setting?topic=wide&name=min.insync.replicas", {"value": 3}, "has fewer replicas"),
         ):
             page.goto(address)

@@ -53,8 +53,8 @@ def test_a_record_is_held_moved_and_cancelled(cluster: Cluster, browser: Browser
             with page.expect_navigation():
                 page.get_by_role("link", name=re.compile(": 1 record$")).click()
             expect(page.locator("#records h2")).to_have_text(f"1 record in {name}")
-            click(page, "Move all")
-            assert confirm(page, at="+5h") == "Moved 1 record."
+            click(page, "Reschedule all")
+            assert confirm(page, at="+5h") == "Rescheduled 1 record."
             [due] = due_times(cluster, name)
             assert abs(due - now_ms() - 5 * 3_600_000) < 120_000
             expect(page.locator("#records")).to_contain_text("No record is due in the selected time")
@@ -150,7 +150,7 @@ def test_records_keep_their_order_and_a_review_holds_only_for_its_records(cluste
         click(page, "Review")
         expect(page.get_by_role("alert")).to_contain_text("schedule.max.delay.ms")
         review(page, at="2020-01-31 9:00")
-        expect(page.locator(".summary")).to_contain_text("Its time has passed")
+        expect(page.locator(".summary")).to_contain_text("Its due time has passed")
         cluster.delete_topic(name)
         wait_until("the topic is gone", lambda: not cluster.describes(name), WAIT_S)
         create_topic(cluster.bootstrap, name, 1, {"chronos.schedule.enable": "false"})

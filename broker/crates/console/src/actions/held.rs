@@ -116,7 +116,7 @@ async fn cancel_each(
         ),
     ]);
     if has_schedule && !others.is_empty() {
-        others += " If one of these belongs to a schedule, the schedule still runs; cancel it on its own page.";
+        others += " If one of these belongs to a schedule, the schedule continues; cancel it on its own page.";
     }
     let done = Done::new(format!("Cancelled {}.", counted(cancelled, "record"))).except(&others);
     if cancelled == 0 {
@@ -141,8 +141,8 @@ fn failed_cancel(status: Status, cancelled: usize, topic: &str, request_id: &str
 
 pub(super) fn move_form(visit: &Visit) -> Markup {
     html! { div.row {
-        (form::time(visit, "at", "New delivery time"))
-        (form::text(visit, "by", "Or postpone each by", "1h30m, or -15m for earlier"))
+        (form::time(visit, "at", "New due time"))
+        (form::text(visit, "by", "Or shift each due time by", "1h30m, or -15m for earlier"))
     } }
 }
 
@@ -164,7 +164,7 @@ async fn reschedule(visit: &Visit, new: NewTime) -> Result<Plan> {
     let (name, verb) = if new == NewTime::Now {
         ("schedule fire", "Deliver")
     } else {
-        ("schedule reschedule", "Move")
+        ("schedule reschedule", "Reschedule")
     };
     let (reviewed, now) = (Reviewed::of(visit, MOVES_MAX).await?, visit.times.now);
     let is_set_aside = |record: &pb::ScheduledMessage| !record.set_aside_reason.is_empty();
@@ -184,11 +184,11 @@ async fn reschedule(visit: &Visit, new: NewTime) -> Result<Plan> {
         @match new {
             NewTime::Now => p { "This delivers " (reviewed.described(visit)) "." },
             NewTime::At(at) => p {
-                "This moves " (reviewed.described(visit)) ", to " strong { (visit.times.show_relative(at)) } "."
-                @if all > 1 { " All get this one time; to keep their distances, postpone them by a span." }
+                "This reschedules " (reviewed.described(visit)) ", to " strong { (visit.times.show_relative(at)) } "."
+                @if all > 1 { " All get the same due time. To keep their distances, shift them by a span instead." }
             },
             NewTime::By(ms) => p {
-                "This moves " (reviewed.described(visit)) ", each " strong { (spoken(ms.abs())) @if ms > 0 { " later" } @else { " earlier" } } "."
+                "This reschedules " (reviewed.described(visit)) ", each " strong { (spoken(ms.abs())) @if ms > 0 { " later" } @else { " earlier" } } "."
             },
         }
         @if at_once == all { p { "The records are due at once, and that cannot be undone." } }
@@ -325,7 +325,7 @@ async fn reschedule_each(
     let verb = if new == NewTime::Now {
         "Delivering"
     } else {
-        "Moved"
+        "Rescheduled"
     };
     match failure.map(Error::from) {
         None => Ok(Done::new(format!("{verb} {all}."))),

@@ -226,7 +226,7 @@ pub(super) async fn change_forward(visit: &Visit) -> Result<Plan> {
     };
     let summary = html! {
         p { "The job " strong { (job_id) } " has up to " (counted(job.behind, "record")) @if is_pull { " to pull." } @else { " to forward." } }
-        @if is_pull { p { "During a pause, held records are delivered although their cancels wait in the inbox." } }
+        @if is_pull { p { "If the job waits for its inbox, as it does by default, no held record of its topic is delivered during a pause. Otherwise held records are delivered, even if the inbox has cancels for them." } }
         @else { p { "During a pause, the node keeps its records up to " code { "forward.retention.ms" } " and " code { "forward.retention.bytes" } "." } }
     };
     Ok(Plan::new(

@@ -56,7 +56,7 @@ pub(crate) fn find(address: &Link) -> Option<Action> {
         "produce" if address.params.has("repeat") => Schedules, "Create a schedule", Some(produce::form), produce::plan;
         "produce" => Topics, "Produce a record", Some(produce::form), produce::plan;
         "cancel" => Held, "Cancel held records", None, held::cancel;
-        "move" => Held, "Move held records", Some(held::move_form), held::move_to;
+        "move" => Held, "Reschedule held records", Some(held::move_form), held::move_to;
         "deliver" => Held, "Deliver held records now", None, held::deliver;
         "pause" => Schedules, "Pause a schedule", None, schedules::change, Change::Pause;
         "resume" => Schedules, "Resume a schedule", None, schedules::change, Change::Resume;

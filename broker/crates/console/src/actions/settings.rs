@@ -22,7 +22,7 @@ use crate::{
 fn warning(setting: &str, value: &str, replicas: i32) -> Option<&'static str> {
     Some(match (setting, value.to_ascii_lowercase().as_str()) {
         ("chronos.schedule.enable", "false") => {
-            "Each later record goes out at once, whatever its delivery time."
+            "Each new record is delivered at once, whatever its due time."
         }
         ("chronos.dedup.window.ms", "0") => "Duplicates are stored, and cancels cannot be undone.",
         ("unclean.leader.election.enable", "true") => {

@@ -27,7 +27,7 @@ pub(super) fn form(visit: &Visit) -> Markup {
     html! {
         div.row { (form::text(visit, "topic", "Topic", "")) (form::text(visit, "key", "Only this key", "")) }
         div.row { (form::time(visit, "since", "Cancelled from")) (form::time(visit, "until", "Cancelled before (empty: now)")) }
-        (form::select(visit, "overdue", "Records whose time has passed", &[("", "Leave them out"), ("deliver", "Deliver them at once")]))
+        (form::select(visit, "overdue", "Records whose due time has passed", &[("", "Leave them out"), ("deliver", "Deliver them at once")]))
     }
 }
 
@@ -122,7 +122,7 @@ impl Undo {
                 sum(|page| page.key_changed),
             ),
             (
-                "Not delivered, because their time has passed",
+                "Not delivered, because their due time has passed",
                 sum(|page| page.overdue),
             ),
             ("Gone from the log", sum(|page| page.gone)),
@@ -133,7 +133,7 @@ impl Undo {
             ("Refused by the topic", sum(|page| page.invalid)),
         ]);
         if sum(|page| page.overdue) > 0 {
-            others += " The form \"Undo cancels\" can deliver those whose time has passed.";
+            others += " The form \"Undo cancels\" can deliver those whose due time has passed.";
         }
         if self.cancelled.start_time.is_some_and(|since| {
             pages.iter().any(|page| {
@@ -201,7 +201,7 @@ pub(super) async fn plan(visit: &Visit) -> Result<Plan> {
             @if params.has("key") { ", and have the key " (preview(Some(params.bytes("key")))) } "."
         } }
         (undo.comparison(visit, copied).await)
-        @if delivers { p { "Records whose time has passed are delivered at once." } }
+        @if delivers { p { "Records whose due time has passed are delivered at once." } }
         @if !others.is_empty() { p.notice.warning { "Others are left out." (sentence(&others)) } }
     };
     let command = id

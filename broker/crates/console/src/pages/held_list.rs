@@ -65,12 +65,12 @@ pub(super) async fn list(visit: &Visit, filter: &pb::ScheduleFilter, held: i64) 
         (search::export(&pinned, "held"))
     } @if records.iter().any(|record| record.set_aside_reason.is_empty()) {
         (parts::action(visit, "small", "Deliver all now", pinned.same_at("deliver")))
-        (parts::action(visit, "small", "Move all", pinned.same_at("move")))
+        (parts::action(visit, "small", "Reschedule all", pinned.same_at("move")))
         (parts::action(visit, "small danger", "Cancel all", pinned.same_at("cancel")))
     } };
     let for_chosen = [
         ("deliver", "Deliver chosen now"),
-        ("move", "Move chosen"),
+        ("move", "Reschedule chosen"),
         ("cancel", "Cancel chosen"),
     ];
     let choice = Choice::new(visit, &filter.topic, &for_chosen);

@@ -83,7 +83,7 @@ pub(super) async fn page(visit: &Visit) -> Result<Page> {
             let content = payload::record(visit, held.clone(), &to("download")).await;
             let buttons = html! {
                 (parts::action(visit, "", "Deliver now", to("deliver")))
-                (parts::action(visit, "", "Move", to("move")))
+                (parts::action(visit, "", "Reschedule", to("move")))
                 (parts::action(visit, "danger", "Cancel", to("cancel")))
             };
             (history(visit, &held), content, buttons)
@@ -132,7 +132,7 @@ fn history(visit: &Visit, held: &pb::ScheduledMessage) -> Markup {
                     li { strong { @if repeats(held) { "Occurrence of" } @else { "Schedule key" } } a href=(schedules::address("schedule", &held.topic, key)) { (preview(Some(key))) } }
                 }
                 @if let Some(delay) = header(held, DELIVER_AFTER) { li { strong { "Delay asked for" } (preview(Some(delay))) } }
-                @if let Some(first) = moved_from { li { strong { "Moved from" } (times.show(first)) } }
+                @if let Some(first) = moved_from { li { strong { "Rescheduled from" } (times.show(first)) } }
                 @if !held.set_aside_reason.is_empty() { li.next { strong { "Reason" } (held.set_aside_reason) } }
                 @else if !is_paused(held) { li.next { strong { "Due" } (times.show(due)) } }
                 @if let Some(deadline) = time(DELIVER_BY) { li.next { strong { "Dropped if later than" } (times.show(deadline)) } }

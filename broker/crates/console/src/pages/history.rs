@@ -24,7 +24,7 @@ pub(super) async fn page(visit: &Visit) -> Result<Page> {
     let events = if has_subject && !topic.is_empty() {
         events(visit, &topic).await
     } else {
-        let next = html! { "The history shows when its records were held, replaced, moved, cancelled and delivered." };
+        let next = html! { "The history shows when the records of the key were held, replaced, rescheduled, cancelled and delivered." };
         Ok(parts::empty("Enter a topic and a schedule key.", &next))
     };
     let body = html! { (form::filters(visit, &[], &fields)) (card("events", "Events", &html! {}, events)) };

@@ -341,7 +341,7 @@ pub(super) async fn one(visit: &Visit) -> Result<Page> {
         .with("topic", &held.topic)
         .with_number("partition", held.partition)
         .with("header", header);
-    let occurrence = html! { a.button.small href=(address("history", &held.topic, &schedule.schedule_key)) { "History" } a.button.small href=(past) { "Past runs" } a.button.small href=(held_record::link(&held)) { "Held occurrence" } };
+    let occurrence = html! { a.button.small href=(address("history", &held.topic, &schedule.schedule_key)) { "History" } a.button.small href=(past) { "Past occurrences" } a.button.small href=(held_record::link(&held)) { "Held occurrence" } };
     let title = if schedule.paused {
         "Next times after a resume"
     } else {

@@ -148,12 +148,12 @@ fn when(
         last_header(&new.request.headers, name).is_some()
     });
     html! {
-        @if checked.ended { p.notice.warning { "Its last time has passed, so it plans no delivery." } }
+        @if checked.ended { p.notice.warning { "The schedule has no further occurrence, so nothing is delivered." } }
         @else if new.repeats { p { "The next times of its rule:" } (schedules::next_times(visit, &checked.deliver_times)) }
         @else if DECIDING_HEADERS.into_iter().any(has_header) { p { "Its headers decide whether and when it is delivered." } }
         @else if let Some(due) = new.due { p { "It is held until " strong { (times.show_relative(due)) } "." } }
         @else if let Some(past) = at.filter(|at| *at <= times.now) {
-            p.notice.warning { "Its time has passed: " (times.show_relative(past)) ". Consumers get it at once." }
+            p.notice.warning { "Its due time has passed: " (times.show_relative(past)) ". Consumers get it at once." }
         } @else if at.is_some() || visit.params.has("repeat") {
             p.notice.warning { "The topic does not hold records (" code { "chronos.schedule.enable" } "). Consumers get it at once." }
         } @else { p { "Consumers get it at once." } }

@@ -226,13 +226,13 @@ groups:
         labels: { severity: page }
         annotations:
           summary: "a held record has been due for {{ $value | humanizeDuration }} and is not delivered"
-          description: "The disk is full, or the log of the partition is poisoned: `chronosctl cluster health` names it. After space is freed, delivery continues by itself; a poisoned log without another replica needs a restart of the node. docs/troubleshooting.md#chronosheldrecordsoverdue"
+          description: "The disk is full, or a write or sync of the partition's log has failed. `chronosctl cluster health` names the partition. After space is freed, delivery continues by itself. After a failed write or sync, restart the node if the partition has no other replica. docs/troubleshooting.md#chronosheldrecordsoverdue"
       - alert: ChronosHeldRecordsCannotFire
         expr: increase(chronos_schedule_failed_total[10m]) > 0 or (chronos_schedule_failed_total > 0 and ignoring (topic) chronos_uptime_seconds < 600)
         labels: { severity: page }
         annotations:
           summary: "held records of {{ $labels.topic }} cannot be delivered: they are damaged on the disk"
-          description: "The log names the partition and the schedule ids. Check the disk. Then produce the records again, and cancel the damaged ones: they stay held until then. docs/troubleshooting.md#chronosheldrecordscannotfire"
+          description: "The log names the partition and the schedule ids. Check the disk. Then produce the records again, and cancel the damaged ones, which stay held until they are cancelled. docs/troubleshooting.md#chronosheldrecordscannotfire"
       - alert: ChronosPendingPinsDisk
         expr: chronos_schedule_pinned_bytes > 10e9
         for: 1h
@@ -317,7 +317,7 @@ groups:
         for: 2m
         labels: { severity: page }
         annotations:
-          summary: "the pull job {{ $labels.pull_job }} waits: reminders and cancels do not act"
+          summary: "the pull job {{ $labels.pull_job }} waits: new records and cancels in its inbox have no effect yet"
           description: "`chronosctl pull status` shows why. docs/troubleshooting.md#chronospullwaits"
       - alert: ChronosPullLags
         expr: chronos_pull_lag_seconds > 60
@@ -355,7 +355,7 @@ groups:
         for: 5m
         labels: { severity: warn }
         annotations:
-          summary: "the backup has no recent complete point"
+          summary: "the backup has no recent complete restore point"
           description: "`chronosctl backup status` shows why. docs/troubleshooting.md#chronosbackuplate"
       # Errors that are caused by the caller do not count.
       - alert: ChronosAdminErrors
@@ -412,13 +412,13 @@ groups:
         labels: { severity: warn }
         annotations:
           summary: "dead letters of a share group cannot be written"
-          description: "`chronosctl group describe` shows why. They are kept until it is fixed. docs/troubleshooting.md#chronosdeadletterswait"
+          description: "`chronosctl group describe` shows why. The dead letters are kept until the cause is fixed. docs/troubleshooting.md#chronosdeadletterswait"
       - alert: ChronosShareGroupFull
         expr: chronos_share_full_partitions > 0
         for: 5m
         labels: { severity: page }
         annotations:
-          summary: "a share group gets no new records, because too many are parked"
+          summary: "a share group gets no new records, because too many wait for a retry, for their key or for the dead-letter topic"
           description: "Find out why its records fail, or raise chronos.share.parked.max. docs/troubleshooting.md#chronossharegroupfull"
       - alert: ChronosShareGroupStalls
         expr: chronos_share_oldest_unfinished_age_seconds > 3600
@@ -426,7 +426,7 @@ groups:
         labels: { severity: warn }
         annotations:
           summary: "the share group {{ $labels.group }} has a record that is unfinished after an hour"
-          description: "`chronosctl group records` shows whether it runs or waits. docs/troubleshooting.md#chronossharegroupstalls"
+          description: "`chronosctl group records` shows whether a member is processing the record, or why the record waits. docs/troubleshooting.md#chronossharegroupstalls"
       - alert: ChronosShareGroupLosesRecords
         expr: increase(chronos_share_removed_records_total[1h]) > 0 or (chronos_share_removed_records_total > 0 and chronos_uptime_seconds < 3600)
         labels: { severity: warn }
@@ -449,4 +449,4 @@ groups:
         labels: { severity: warn }
         annotations:
           summary: "a node cannot load its certificate, and would not start again"
-          description: "It still uses the earlier one. `chronosctl cluster health` names the node and the cause. Fix the files before the next restart. docs/troubleshooting.md#chronoscertificatenotloaded"
+          description: "The node still uses the earlier certificate. `chronosctl cluster health` names the node and the cause. Fix the files before the next restart. docs/troubleshooting.md#chronoscertificatenotloaded"

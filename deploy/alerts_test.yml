@@ -517,7 +517,7 @@ tests:
           - exp_labels: { severity: "page", instance: "n1:9644" }
             exp_annotations:
               summary: "a held record has been due for 2m 30s and is not delivered"
-              description: "The disk is full, or the log of the partition is poisoned: `chronosctl cluster health` names it. After space is freed, delivery continues by itself; a poisoned log without another replica needs a restart of the node. docs/troubleshooting.md#chronosheldrecordsoverdue"
+              description: "The disk is full, or a write or sync of the partition's log has failed. `chronosctl cluster health` names the partition. After space is freed, delivery continues by itself. After a failed write or sync, restart the node if the partition has no other replica. docs/troubleshooting.md#chronosheldrecordsoverdue"
   # ChronosHeldRecordsOverdue is silent if a burst is delivered within seconds.
   - interval: 1m
     input_series:
@@ -539,7 +539,7 @@ tests:
           - exp_labels: { severity: "page", instance: "n1:9644", topic: "t" }
             exp_annotations:
               summary: "held records of t cannot be delivered: they are damaged on the disk"
-              description: "The log names the partition and the schedule ids. Check the disk. Then produce the records again, and cancel the damaged ones: they stay held until then. docs/troubleshooting.md#chronosheldrecordscannotfire"
+              description: "The log names the partition and the schedule ids. Check the disk. Then produce the records again, and cancel the damaged ones, which stay held until they are cancelled. docs/troubleshooting.md#chronosheldrecordscannotfire"
   # ChronosHeldRecordsCannotFire is silent if the only failure was half an hour ago.
   - interval: 1m
     input_series:
@@ -913,7 +913,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: "page", instance: "n1:9644", pull_job: "later" }
             exp_annotations:
-              summary: "the pull job later waits: reminders and cancels do not act"
+              summary: "the pull job later waits: new records and cancels in its inbox have no effect yet"
               description: "`chronosctl pull status` shows why. docs/troubleshooting.md#chronospullwaits"
   # ChronosJobDeadLetters fires once for a cluster, also if the controller changes, and ends with a redrive.
   - interval: 1m
@@ -1012,7 +1012,7 @@ tests:
           - exp_labels: { severity: "warn", instance: "n1:9644" }
             exp_annotations:
               summary: "dead letters of a share group cannot be written"
-              description: "`chronosctl group describe` shows why. They are kept until it is fixed. docs/troubleshooting.md#chronosdeadletterswait"
+              description: "`chronosctl group describe` shows why. The dead letters are kept until the cause is fixed. docs/troubleshooting.md#chronosdeadletterswait"
   # ChronosShareGroupFull fires if a partition has been full for five minutes.
   - interval: 1m
     input_series:
@@ -1027,7 +1027,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: "page", instance: "n1:9644" }
             exp_annotations:
-              summary: "a share group gets no new records, because too many are parked"
+              summary: "a share group gets no new records, because too many wait for a retry, for their key or for the dead-letter topic"
               description: "Find out why its records fail, or raise chronos.share.parked.max. docs/troubleshooting.md#chronossharegroupfull"
   # ChronosShareGroupStalls fires five minutes after a record has become an hour old.
   - interval: 1m
@@ -1044,7 +1044,7 @@ tests:
           - exp_labels: { severity: "warn", instance: "n1:9644", group: "mailers" }
             exp_annotations:
               summary: "the share group mailers has a record that is unfinished after an hour"
-              description: "`chronosctl group records` shows whether it runs or waits. docs/troubleshooting.md#chronossharegroupstalls"
+              description: "`chronosctl group records` shows whether a member is processing the record, or why the record waits. docs/troubleshooting.md#chronossharegroupstalls"
   # ChronosShareGroupLosesRecords fires if a record was removed.
   - interval: 1m
     input_series:
@@ -1186,7 +1186,7 @@ tests:
           - exp_labels: { severity: "warn" }
             exp_annotations:
               summary: "a node cannot load its certificate, and would not start again"
-              description: "It still uses the earlier one. `chronosctl cluster health` names the node and the cause. Fix the files before the next restart. docs/troubleshooting.md#chronoscertificatenotloaded"
+              description: "The node still uses the earlier certificate. `chronosctl cluster health` names the node and the cause. Fix the files before the next restart. docs/troubleshooting.md#chronoscertificatenotloaded"
   # ChronosBackupLate fires once if two nodes report BACKUP_LATE.
   - interval: 1m
     input_series:
@@ -1203,7 +1203,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: "warn" }
             exp_annotations:
-              summary: "the backup has no recent complete point"
+              summary: "the backup has no recent complete restore point"
               description: "`chronosctl backup status` shows why. docs/troubleshooting.md#chronosbackuplate"
   # ChronosUnderMinIsr fires once if two nodes report UNDER_MIN_ISR.
   - interval: 1m
@@ -1386,7 +1386,7 @@ tests:
           - exp_labels: { severity: "page", instance: "n1:9644", topic: "t" }
             exp_annotations:
               summary: "held records of t cannot be delivered: they are damaged on the disk"
-              description: "The log names the partition and the schedule ids. Check the disk. Then produce the records again, and cancel the damaged ones: they stay held until then. docs/troubleshooting.md#chronosheldrecordscannotfire"
+              description: "The log names the partition and the schedule ids. Check the disk. Then produce the records again, and cancel the damaged ones, which stay held until they are cancelled. docs/troubleshooting.md#chronosheldrecordscannotfire"
   # ChronosPendingGrows is silent after all records were cancelled.
   - interval: 1m
     input_series:

@@ -34,7 +34,7 @@ const PASSWORD_TIP: &str = "give the password on standard input, or type it when
     about = "Manages ChronosDB; many commands also work with other Kafka brokers"
 )]
 pub struct Cli {
-    /// Address of the Kafka broker [default: port 9092 on the host of --admin, the address of the context, or 127.0.0.1:9092]
+    /// Address of a node for Kafka clients, or of another Kafka broker [default: port 9092 on the host of --admin, the address of the context, or 127.0.0.1:9092]
     #[arg(
         short,
         long,
@@ -241,13 +241,13 @@ pub enum Command {
     /// Write delivered records to another Kafka cluster
     #[command(subcommand)]
     Forward(ForwardCommand),
-    /// Take records and their commands from a topic of another Kafka cluster
+    /// Copy records from a topic of another Kafka cluster, and act on their chronos- headers here
     #[command(subcommand)]
     Pull(PullCommand),
     /// Commands that pods of the Helm chart run
     #[command(subcommand, hide = true)]
     Kubernetes(KubernetesCommand),
-    /// List, count, cancel and reschedule held records
+    /// List, count, cancel and reschedule held records, and manage schedules (records that repeat by a rule)
     #[command(subcommand)]
     Schedule(ScheduleCommand),
     /// Show the cluster: nodes, leaders, health; move replicas, and prepare a stop
@@ -268,7 +268,7 @@ pub enum Command {
     /// Show the state of the backup, and back up now
     #[command(subcommand)]
     Backup(BackupCommand),
-    /// Show the clock of a node, and move that of a node for tests
+    /// Show the clock of a node, or advance the clock of a node that runs with --for-tests
     #[command(subcommand)]
     Clock(ClockCommand),
     /// Change log levels, and create a support bundle
@@ -309,7 +309,7 @@ pub enum Command {
     /// Benchmark ChronosDB or any other Kafka broker
     #[command(subcommand)]
     Bench(BenchCommand),
-    /// Deliver one record now and one in five seconds, and show how late it was
+    /// Deliver one record now and one in five seconds, and show how late the second one was
     Demo {
         /// The topic; created if it does not exist
         #[arg(default_value = "chronos-demo")]

@@ -11,11 +11,11 @@ use serde::Serialize;
 /// A command about the backup.
 #[derive(Clone, Copy, Debug, Subcommand)]
 pub enum BackupCommand {
-    /// Show the newest complete point, and why there is no later one; exits with 1 if the backup is late
+    /// Show the newest complete restore point, and why there is no later one; exits with 1 if the backup is late
     Status,
-    /// Back up now, and wait for a complete point
+    /// Back up now, and wait for a complete restore point
     Now {
-        /// Begin a new generation, which copies all data
+        /// Copy all data again, which begins a new generation of the backup
         #[arg(long)]
         full: bool,
     },

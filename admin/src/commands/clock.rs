@@ -15,9 +15,9 @@ use serde::Serialize;
 /// A command about the clock.
 #[derive(Clone, Copy, Debug, Subcommand)]
 pub enum ClockCommand {
-    /// Show the time of the node, and how far it is ahead of its machine
+    /// Show the time of the node, and how far it is ahead of the machine's clock
     Show,
-    /// Move the clock of a node that runs with --for-tests, and wait until all that has become due is readable
+    /// Advance the clock of a node that runs with --for-tests, and wait until consumers can read all records that have become due
     Advance {
         /// A span of time, such as 3d or 1h30m, or a time, such as 2027-03-28T00:00:00+01:00
         #[arg(value_name = "SPAN|TIME", value_parser = step, allow_hyphen_values = true)]

@@ -58,19 +58,19 @@ pub struct ProduceArgs {
     /// The partition [default: chosen by the key, or else by the message id]
     #[arg(short, long)]
     pub partition: Option<i32>,
-    /// The clients whose partitioner places the key [default: java if the topic requires it or takes record keys as schedule keys, with --schedule-key, and for cancels by key; otherwise librdkafka]
+    /// Choose the partition of the key as this client does [default: librdkafka; but java with --schedule-key, for a cancel by key, and in a topic that requires java or uses record keys as schedule keys]
     #[arg(long, value_name = "CLIENT", conflicts_with = "partition", value_parser = partitioner_parser())]
     pub partitioner: Option<Partitioner>,
     /// A header; may be given several times
     #[arg(short = 'H', long, value_name = "NAME=VALUE", value_parser = OsStringValueParser::new().try_map(header))]
     pub header: Vec<(String, Vec<u8>)>,
-    /// Delivery time: epoch milliseconds, RFC 3339 with offset, or +1h30m from now
+    /// Due time: epoch milliseconds, RFC 3339 with offset, or +1h30m from now
     #[arg(long, value_name = "TIME", allow_hyphen_values = true, conflicts_with = "deliver_after", value_parser = fixed)]
     pub deliver_at: Option<String>,
-    /// Delivery delay: milliseconds, 1h30m, or PT15M
+    /// Delay until the record is due: milliseconds, 1h30m, or PT15M
     #[arg(long, value_name = "SPAN", allow_hyphen_values = true, value_parser = delay)]
     pub deliver_after: Option<String>,
-    /// Deliver at some time within this span after the delivery time
+    /// Deliver at some time within this span after the due time
     #[arg(long, value_name = "SPAN", allow_hyphen_values = true, value_parser = delay, conflicts_with = "repeat")]
     pub deliver_spread: Option<String>,
     /// Drop the record if it cannot be delivered by this time
@@ -82,7 +82,7 @@ pub struct ProduceArgs {
     /// The times of a recurring schedule
     #[command(flatten)]
     pub times: Repeat,
-    /// Message id: the record is stored only if the partition got no record with this id within the topic's window
+    /// Message id: the record is stored only if the partition got no record with this id within the topic's chronos.dedup.window.ms
     #[arg(long, value_name = "ID")]
     pub message_id: Option<String>,
 }

@@ -23,7 +23,7 @@ const OUTAGE_EVERY: Duration = Duration::from_secs(15);
 /// A command about backups.
 #[derive(Debug, Subcommand)]
 pub enum BackupCommand {
-    /// List the generations, and the times to which they can be restored
+    /// List the generations of the backup (each is a full copy and its later restore points), and the times to which they can be restored
     List {
         /// The bucket or the folder [default: backup.url]
         url: Option<String>,
@@ -39,25 +39,25 @@ pub enum BackupCommand {
 pub struct RestoreArgs {
     /// The bucket or the folder [default: backup.url]
     url: Option<String>,
-    /// Take the last point up to this time, such as 2027-01-31T14:02:00+01:00 or -10m [default: the newest point]
+    /// Use the last restore point at or before this time, such as 2027-01-31T14:02:00+01:00 or -10m [default: the newest point]
     #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
     at: Option<When>,
-    /// Take a point of this generation, or of this cluster id, as `backup list` names it
+    /// Use a restore point of this generation or cluster id, as `backup list` names it
     #[arg(long, value_name = "NAME", allow_hyphen_values = true)]
     from: Option<String>,
-    /// Restore only this topic and the groups, as a drill, from the last point that has the topic
+    /// Restore only this topic and the groups, from the last restore point that has the topic. The node is built as with --drill
     #[arg(long)]
     topic: Option<String>,
-    /// Pass over the points in which the topic has this id, because it was created again
+    /// Skip the restore points in which the topic has this id; for a topic that was deleted and created again
     #[arg(long, value_name = "UUID", requires = "topic")]
     except_id: Option<TopicId>,
     /// Build a node that can run beside the original: it has another cluster id, and never changes the backup
     #[arg(long)]
     drill: bool,
-    /// Restore all that is intact: take a partial point, and end a partition where its backup is damaged. Transactions can be torn
+    /// Restore all that is intact: accept a restore point in which some partitions are behind, and end a partition where its backup is damaged. A transaction can then be restored only in part
     #[arg(long)]
     allow_partial: bool,
-    /// Read and verify all data of the point, and write nothing
+    /// Read and verify all data of the restore point, and write nothing
     #[arg(long)]
     dry_run: bool,
     /// First write and delete an object, to prove that a real restore and its backups could write to the bucket

@@ -49,7 +49,7 @@ pub struct Settings {
     /// Any setting; can be repeated
     #[arg(long, global = true, value_name = "KEY=VALUE")]
     pub set: Vec<String>,
-    /// Run for tests: a temporary folder, free ports, no syncs, and a clock that can be moved; prints its addresses as JSON, and ends with its parent
+    /// Run for tests: a temporary folder, free ports, no syncs, and a clock that can be advanced. The node prints its addresses as JSON, and stops when its parent process ends
     #[arg(long, global = true)]
     pub for_tests: bool,
 }

@@ -16,10 +16,10 @@ use crate::node::transport;
 /// The options of `recover`.
 #[derive(Clone, Copy, Debug, Args)]
 pub struct RecoverArgs {
-    /// Recover; without it, only say what may be lost
+    /// Carry out the recovery; without this option, the command only says what may be lost
     #[arg(long)]
     pub force: bool,
-    /// Do not ask
+    /// Do not ask for a confirmation
     #[arg(short, long, requires = "force")]
     pub yes: bool,
 }

@@ -1,6 +1,6 @@
 apiVersion: v2
 name: chronosdb
-description: A cluster of ChronosDB, a Kafka-compatible broker with delayed delivery
+description: A cluster of ChronosDB, a Kafka-compatible broker that can deliver records later
 version: 0.4.0
 appVersion: "0.4.0"
 # The node id comes from the label apps.kubernetes.io/pod-index, which pods have from this release on.

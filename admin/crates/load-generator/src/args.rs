@@ -50,7 +50,7 @@ pub struct Common {
     #[arg(long, value_name = "KEY=VALUE", value_parser = key_value)]
     #[serde(serialize_with = "map")]
     pub set: Vec<(String, String)>,
-    /// Process id of a broker on this machine: adds its CPU time and memory
+    /// Process id of a node or a Kafka broker on this machine; the result then shows its CPU time and memory
     #[arg(long, value_name = "PID")]
     pub broker_pid: Option<u32>,
 }
@@ -187,7 +187,7 @@ pub struct HeldArgs {
     /// Number of records
     #[arg(short = 'n', long, default_value_t = 100_000, value_parser = clap::value_parser!(u64).range(1..))]
     pub records: u64,
-    /// With more than 1, each record is a recurring schedule that is delivered so often, once in each window
+    /// With more than 1, each record is a schedule with this many occurrences, one in each --window
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
     pub occurrences: u32,
     /// Due times are spread evenly over this time

@@ -28,7 +28,7 @@ use self::{client::TIMEOUT, replicas::MoveOptions};
 /// A command about the cluster.
 #[derive(Debug, Subcommand)]
 pub enum ClusterCommand {
-    /// Show the cluster id, the controller, the level, and the number of nodes, topics and partitions
+    /// Show the cluster id, the controller, the feature level, and the number of nodes, topics and partitions
     Info,
     /// List the nodes
     Nodes,
@@ -70,7 +70,7 @@ pub enum ClusterCommand {
         /// The node's id
         node: i32,
     },
-    /// Let other nodes lead the partitions of a node until it starts again
+    /// Move the leadership of a node's partitions to other nodes, until the node is restarted
     Drain {
         /// The node's id
         node: i32,
@@ -104,7 +104,7 @@ pub enum ClusterCommand {
         #[arg(long, conflicts_with = "partition")]
         all: bool,
     },
-    /// Limit the rate at which replicas copy that are not in sync: after a move, an absence or the loss of a disk
+    /// Limit the rate at which replicas that are not in sync catch up, as after a move, an outage or the loss of a disk
     Throttle {
         /// Bytes per second to and from each node, such as 50MB, or off [default: show the limit]
         #[arg(value_parser = settings::rate)]
@@ -139,9 +139,9 @@ pub enum ClusterCommand {
         #[command(flatten)]
         options: MoveOptions,
     },
-    /// Raise the cluster's level after all nodes were upgraded; then no node can go back to the earlier release
+    /// Turn on the features of the new release after all nodes were upgraded; then no node can go back to the earlier release
     FinishUpgrade,
-    /// Follow a client's way to each node, and name the setting to change
+    /// Connect to each node as a client does; if that fails, name the setting to change
     Doctor,
 }
 

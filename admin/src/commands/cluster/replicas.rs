@@ -20,7 +20,7 @@ const REPLICAS: usize = 3;
 /// The options of all commands that move replicas.
 #[derive(Clone, Copy, Debug, Args)]
 pub struct MoveOptions {
-    /// Only begin
+    /// Start the moves, and do not wait until they end
     #[arg(long)]
     no_wait: bool,
     /// Only show what would move

@@ -14,7 +14,7 @@ pub enum DlqCommand {
         /// Only dead letters of this group
         #[arg(short, long)]
         group: Option<String>,
-        /// Only dead letters that are not redriven
+        /// Only open dead letters: those that are not redriven yet
         #[arg(long)]
         open: bool,
         /// Stop after this many dead letters
@@ -29,9 +29,9 @@ pub enum DlqCommand {
         #[arg(value_name = "PARTITION:OFFSET", value_parser = position)]
         position: Position,
     },
-    /// Deliver the records of open dead letters again, only to the group that gave them up
+    /// Deliver the records of dead letters again, only to the group that gave them up; a dead letter is open until it is redriven
     Redrive(RedriveArgs),
-    /// Delete the redriven dead letters of a topic, or all after a confirmation on a terminal
+    /// Delete all dead letters of a topic after a confirmation, or only redriven ones with --redriven
     Purge {
         /// The dead-letter topic
         topic: String,
@@ -58,7 +58,7 @@ pub struct RedriveArgs {
     /// Only dead letters of this group
     #[arg(short, long)]
     pub group: Option<String>,
-    /// Also dead letters that are already redriven; their records run once more
+    /// Also dead letters that are already redriven; the group gets their records once more
     #[arg(long)]
     pub again: bool,
 }

@@ -22,19 +22,19 @@ use crate::commands::bridge::{
 pub enum ForwardCommand {
     /// Start a job: the node writes the delivered records of topics to another Kafka cluster, each exactly once
     Start(StartArgs),
-    /// Show how far jobs are, and their problems
+    /// Show the progress and the problems of jobs
     Status {
         /// The job's name; shows its partitions, too [default: all jobs]
         job: Option<String>,
     },
-    /// Pause a job; the node keeps its records
+    /// Pause a job; the node keeps the records that are not forwarded yet, up to forward.retention.ms and forward.retention.bytes
     Pause {
-        /// The job's name [default: default, or the only job]
+        /// The job's name [default: the job named default, or the only job]
         job: Option<String>,
     },
     /// Resume a paused job
     Resume {
-        /// The job's name [default: default, or the only job]
+        /// The job's name [default: the job named default, or the only job]
         job: Option<String>,
     },
     /// Let a job continue at another time: it skips records, or forwards them again
@@ -43,7 +43,7 @@ pub enum ForwardCommand {
     Redrive(RedriveArgs),
     /// Stop a job and delete it; `start` with the same name and target continues where it was
     Stop {
-        /// The job's name [default: default, or the only job]
+        /// The job's name [default: the job named default, or the only job]
         job: Option<String>,
     },
     /// Run a worker in this process: write the delivered records of topics to another Kafka cluster until stopped

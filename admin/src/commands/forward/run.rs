@@ -51,7 +51,7 @@ pub struct RunArgs {
     /// Text before the topic names in the target
     #[arg(long, requires = "to")]
     prefix: Option<String>,
-    /// Forward ordinary records, too, and not only those with a delivery time
+    /// Forward ordinary records, too, and not only those with a due time
     #[arg(long, requires = "to")]
     all_records: bool,
 

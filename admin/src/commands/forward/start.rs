@@ -38,7 +38,7 @@ pub struct StartArgs {
     /// Text before the topic names in the target
     #[arg(long)]
     prefix: Option<String>,
-    /// Forward ordinary records, too, and not only those with a delivery time
+    /// Forward ordinary records, too, and not only those with a due time
     #[arg(long)]
     all_records: bool,
     /// A setting of the target's client, for example security.protocol; may be given several times. The node's machine reads the value from a file with `file:PATH`, and from an environment variable with `env:NAME`

@@ -11,7 +11,7 @@ const LAG: &str = "Lag is the end offset of a partition, as returned by ListOffs
     offsets, not records: offsets without a readable record (reserved by held records, transaction markers, removed by compaction) \
     count until the group has read past them. Held records that are not due add no lag, since they do not move the end offset. A \
     partition without a committed offset shows '-' and does not count. The lag of a group is the sum over its partitions. \
-    For a share group, 'committed' is the offset of the first unfinished record, and finished records add no lag; both need the admin API.";
+    For a share group, 'committed' is the offset of the first unfinished record, and finished records add no lag; these two figures need the admin API.";
 
 /// The states of groups in Apache Kafka.
 const STATES: [&str; 8] = [
@@ -55,7 +55,7 @@ pub enum GroupCommand {
     Seek(SeekArgs),
     /// Change and show the settings of a share group: start, order, retries, dead letters
     Setup(Box<SetupArgs>),
-    /// Hand out no more records to a share group; running ones can finish
+    /// Hand out no more records to a share group; its members can finish the records that they have
     Pause {
         /// The share group
         group: String,
@@ -67,7 +67,7 @@ pub enum GroupCommand {
     },
     /// List the records that a share group has begun and not finished
     Records(RecordsArgs),
-    /// Try a waiting record of a share group now
+    /// Retry a record of a share group now, instead of after its back-off
     Retry {
         /// The share group
         group: String,
@@ -88,7 +88,7 @@ pub enum GroupCommand {
 /// The options of `chronosctl group seek`.
 #[derive(Debug, Args)]
 pub struct SeekArgs {
-    /// The group; created if it does not exist, as a share group only if group setup has changed a setting of it
+    /// The group. If it does not exist, it is created as a consumer group, or as a share group if `group setup` has changed one of its settings
     pub group: String,
     /// earliest, latest, or an offset; an offset outside of a partition becomes its first or end offset
     #[arg(long, value_name = "PLACE", allow_hyphen_values = true, value_parser = target, required_unless_present_any = ["to_time", "shift"])]

@@ -43,13 +43,13 @@ const DELETE: i8 = 1;
 pub struct SetupArgs {
     /// The share group; it need not exist yet
     pub group: String,
-    /// A topic that belongs to the group at once, from its first record unless --from says otherwise; may be given several times
+    /// A topic whose records the group gets, even those from before its first fetch: from the first record on, unless --from says otherwise; may be given several times
     #[arg(short, long)]
     pub topic: Vec<String>,
-    /// How many records of one key run at once: 1 keeps their order, 0 is no limit
+    /// How many records of one key are processed at the same time: 1 keeps their order, 0 is no limit
     #[arg(long, value_name = "N")]
     pub per_key: Option<u32>,
-    /// Most records that a Kafka client gets at once; they share the time of one lock
+    /// Most records that a Kafka client gets in one fetch; it must finish all of them within the time of --lock
     #[arg(long, value_name = "N")]
     pub per_fetch: Option<u32>,
     /// Where the group begins in a topic that it has not read yet: earliest, latest, or an age such as 1h

@@ -33,30 +33,30 @@ const HEALTH_TIMEOUT: Duration = Duration::from_secs(3);
 /// A command about pulling.
 #[derive(Debug, Subcommand)]
 pub enum PullCommand {
-    /// Start a job: each record of a topic of another Kafka cluster takes effect here once
+    /// Start a job: the node copies each record of a topic of another Kafka cluster once, and acts on its chronos- headers
     Start(StartArgs),
-    /// Show how far jobs are, and their problems
+    /// Show the progress and the problems of jobs
     Status {
         /// The job's name; shows its partitions, too [default: all jobs]
         job: Option<String>,
     },
-    /// Pause a job; if it waits for its inbox, no held record of its topic is delivered meanwhile
+    /// Pause a job; no held record of its topic is delivered meanwhile, unless the job has --wait-for-inbox=false
     Pause {
         /// The job's name [default: the only job]
         job: Option<String>,
     },
-    /// Resume a paused job, or partitions that wait for a decision
+    /// Resume a paused job, or partitions that have stopped until you give one of the options below
     Resume {
         /// The job's name [default: the only job]
         job: Option<String>,
         /// Read records again although their message ids may have expired
         #[arg(long)]
         accept_duplicates: bool,
-        /// Continue behind unread records that the inbox has removed
+        /// Continue although the retention of the inbox has removed records that the job had not read
         #[arg(long)]
         skip_lost: bool,
     },
-    /// Say where a job continues in another cluster, or let it skip records
+    /// Let a job skip records, or say where it continues after the other Kafka cluster was replaced
     Seek(SeekArgs),
     /// Send the open dead letters of a job to its topic again
     Redrive(RedriveArgs),

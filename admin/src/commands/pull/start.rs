@@ -34,7 +34,7 @@ const PROBLEM_TIMEOUT: Duration = Duration::from_secs(10);
 #[derive(Debug, Args)]
 #[expect(clippy::struct_excessive_bools, reason = "flags")]
 pub struct StartArgs {
-    /// The topic of the other cluster
+    /// The inbox: the topic of the other cluster that the job reads
     inbox: String,
     /// Address of the other Kafka cluster
     #[arg(long, value_name = "HOST:PORT")]
@@ -42,7 +42,7 @@ pub struct StartArgs {
     /// The topic here; it is created with as many partitions as the inbox [default: the name of the inbox]
     #[arg(long, value_name = "TOPIC")]
     into: Option<String>,
-    /// Write the records to the topic of that name in the other cluster when they are due, by the forward job TOPIC.back
+    /// When the records are due, write them back to the other cluster, into a topic with the same name as the topic here; this starts the forward job TOPIC.back
     #[arg(long)]
     back: bool,
     /// With --back: text before the name of the topic in the other cluster
@@ -57,19 +57,19 @@ pub struct StartArgs {
     /// Where a job without progress begins: latest, earliest, epoch milliseconds, RFC 3339 with offset, or -10m from now [default: latest]
     #[arg(long, value_name = "POSITION", allow_hyphen_values = true, value_parser = position)]
     start: Option<i64>,
-    /// The treatment of records that were due before the job; required unless it begins at the end
+    /// What to do with records that were due before the job was created; required unless --start is latest
     #[arg(long, value_name = "ACTION", value_parser = ["deliver", "drop"])]
     overdue: Option<String>,
-    /// Delay of records that have no delivery time of their own, such as 10m [default: the topic's chronos.deliver.after.ms]
+    /// Delay of records that have no due time of their own, such as 10m [default: the topic's chronos.deliver.after.ms]
     #[arg(long, value_name = "SPAN", allow_hyphen_values = true, value_parser = span_ms)]
     after: Option<i64>,
-    /// The record key is the schedule key, a tombstone cancels, and scheduler-epoch is a delivery time
+    /// The record key is the schedule key, a tombstone cancels, and the header scheduler-epoch is a due time
     #[arg(long)]
     key_is_schedule_key: bool,
-    /// Give records the headers and the key with which the scheduler of etf1 delivers them
+    /// Give records the same headers and key as etf1/kafka-message-scheduler does when it delivers them
     #[arg(long, requires = "key_is_schedule_key")]
     scheduler_headers: bool,
-    /// Deliver a record only when the job has read the inbox up to its due time, so that a cancel there wins [default: true for a new job]
+    /// Deliver a record only when the job has read the inbox up to its due time, so that no cancel in the inbox comes too late [default: true for a new job]
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     wait_for_inbox: Option<bool>,
     /// Name of the job [default: the name of the inbox]

@@ -20,7 +20,7 @@ const FILTERS_WITHOUT_IDS: [&str; 6] =
 /// A command about held records and recurring schedules.
 #[derive(Debug, Subcommand)]
 pub enum ScheduleCommand {
-    /// List held records by due time, or recurring schedules by key
+    /// List held records by due time, or schedules by schedule key
     List {
         /// The records
         #[command(flatten)]
@@ -35,7 +35,7 @@ pub enum ScheduleCommand {
         #[command(flatten)]
         content: crate::commands::ContentFilter,
     },
-    /// Show a held record or a recurring schedule
+    /// Show a held record or a schedule
     Get {
         /// The record
         #[command(flatten)]
@@ -61,26 +61,26 @@ pub enum ScheduleCommand {
         /// File with one schedule id per line (- reads standard input); shows how many records had which result
         #[arg(long, value_name = "FILE", conflicts_with = "ids", conflicts_with_all = FILTERS_WITHOUT_IDS)]
         ids_from: Option<PathBuf>,
-        /// The schedule key of a recurring schedule or a one-time record
+        /// The schedule key of a held record or a schedule
         #[arg(short = 's', long, value_name = "KEY", conflicts_with_all = ["ids", "ids_from", "all"], conflicts_with_all = FILTERS_WITHOUT_IDS)]
         schedule_key: Option<OsString>,
         /// Show which or how many records would be cancelled, and cancel nothing
         #[arg(long)]
         dry_run: bool,
-        /// Allow to cancel all held records of the topic; without it, another option must narrow the filter
+        /// Cancel all held records of the topic, except schedules (see --recurring) and set-aside records (see --set-aside). Without --all, another option must narrow the filter
         #[arg(long, conflicts_with_all = ["ids", "ids_from"])]
         all: bool,
     },
-    /// Undo cancels, or copy the held records of another node; it can be repeated within chronos.dedup.window.ms
+    /// Undo cancels, or copy the held records of another node; safe to repeat within chronos.dedup.window.ms
     Copy(CopyArgs),
     /// Print held records and schedules as JSON lines, which `import` reads
-    #[command(mut_arg("recurring", |arg| arg.help("Only recurring schedules")), mut_arg("partition", |arg| arg.help("A partition; may be given several times")))]
+    #[command(mut_arg("recurring", |arg| arg.help("Only schedules")), mut_arg("partition", |arg| arg.help("A partition; may be given several times")))]
     Export(Filter),
-    /// Hold the timers of a file; it can be repeated within chronos.dedup.window.ms
+    /// Hold the records of a file; safe to repeat within chronos.dedup.window.ms
     Import(ImportArgs),
-    /// Create and change recurring schedules as a file says, and print the difference
+    /// Create and change schedules as a file says, and print the difference
     Apply(ApplyArgs),
-    /// Change the delivery time of a held record
+    /// Give a held record another due time
     Reschedule(Reschedule),
     /// Deliver a held record now
     Fire {
@@ -88,16 +88,16 @@ pub enum ScheduleCommand {
         #[command(flatten)]
         place: RecordOrKey,
     },
-    /// Create a recurring schedule, or replace the one with the same key
+    /// Create a schedule, or change the one with the same schedule key
     #[command(alias = "create")]
     Upsert(Upsert),
-    /// Stop the deliveries of a recurring schedule
+    /// Pause a schedule: deliver no occurrence until it is resumed
     Pause(KeyChoice),
     /// Continue a paused schedule with its next occurrence
     Resume(KeyChoice),
-    /// Deliver a copy of a recurring schedule's record now
+    /// Deliver an extra copy of a schedule's record now; the times and the count of the schedule stay
     Trigger(KeyChoice),
-    /// Show the next delivery times of a schedule, or of a rule that is not stored
+    /// Show the next due times of a schedule, or of a rule that is not stored
     Next(Next),
     /// Count held records by due time
     Stats {
@@ -131,7 +131,7 @@ pub struct RecordOrKey {
     /// The topic
     #[arg(short, long)]
     topic: String,
-    /// The partition; with an id, it is required if the topic has several
+    /// The partition; required with a schedule id, unless the topic has only one partition
     #[arg(short, long)]
     partition: Option<i32>,
     /// The schedule id: the offset that the producer got for the record
@@ -175,13 +175,13 @@ pub struct Reschedule {
     /// The topic
     #[arg(short, long)]
     topic: String,
-    /// The partition; with an id, it is required if the topic has several
+    /// The partition; required with a schedule id, unless the topic has only one partition
     #[arg(short, long)]
     partition: Option<i32>,
     /// The schedule id: the offset that the producer got for the record
     #[arg(value_parser = id_or_time)]
     id: String,
-    /// New delivery time: epoch milliseconds, RFC 3339 with offset, or +1h30m from now
+    /// New due time: epoch milliseconds, RFC 3339 with offset, or +1h30m from now
     #[arg(
         value_name = "TIME",
         allow_hyphen_values = true,

@@ -28,7 +28,7 @@ use crate::commands::group::places::{self, GroupOffsets};
 
 /// The options of `chronosctl schedule copy`.
 #[derive(Debug, Args)]
-#[command(group(ArgGroup::new("records").required(true).multiple(true)), mut_arg("recurring", |arg| arg.help("Only recurring schedules")))]
+#[command(group(ArgGroup::new("records").required(true).multiple(true)), mut_arg("recurring", |arg| arg.help("Only schedules")))]
 pub struct CopyArgs {
     #[command(flatten)]
     filter: Filter,
@@ -41,16 +41,16 @@ pub struct CopyArgs {
     /// Undo the cancels of this span: FROM..TO or FROM.., each epoch milliseconds, RFC 3339 with offset, or -10m from now
     #[arg(long, group = "records", value_name = "FROM..TO", allow_hyphen_values = true, value_parser = time_span)]
     cancelled: Option<(i64, Option<i64>)>,
-    /// Undo the cancels of this request, which `schedule cancel` has printed
+    /// Undo the cancels with this request id, which `schedule cancel` has printed
     #[arg(long, group = "records", value_name = "ID", value_parser = NonEmptyStringValueParser::new())]
     request: Option<String>,
-    /// Copy the records that the topic of this name holds on another node: the address of its admin API. With cancels to undo, it is a restore from before them, and has the records that are gone here
+    /// Address of the admin API of another node. Alone, this option copies the held records of the same topic from that node. In an undo, that node supplies the records that are gone here; restore it from a backup from before the cancels
     #[arg(long, group = "records", value_name = "HOST:PORT")]
     source: Option<String>,
     /// File with the TLS and SASL settings for the source, like --command-config
     #[arg(long, value_name = "FILE", requires = "source")]
     source_config: Option<PathBuf>,
-    /// The treatment of records whose time has passed [default: leave them out, and fail]
+    /// What to do with records whose due time has passed [default: leave them out, and fail]
     #[arg(long, value_name = "ACTION")]
     overdue: Option<Overdue>,
     /// Count the records, and copy nothing

@@ -14,13 +14,13 @@ use proto::admin::v1 as pb;
 /// The options of a recurring schedule. The node checks them.
 #[derive(Debug, Args)]
 pub struct Repeat {
-    /// Rule of a recurring schedule, in quotation marks: cron ('0 9 * * MON-FRI'), @daily, or '@every 90m'
+    /// Rule of a schedule, in quotation marks: cron ('0 9 * * MON-FRI'), @daily, or '@every 90m'
     #[arg(id = "repeat", long = "repeat", alias = "cron", value_name = "RULE")]
     rule: Option<String>,
     /// Time zone of the rule, for example Europe/Berlin [default: UTC]
     #[arg(long, alias = "timezone", requires = "repeat", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     zone: Option<String>,
-    /// Latest occurrence: epoch milliseconds, RFC 3339 with offset, or +30d from now
+    /// Time after which the schedule has no more occurrences: epoch milliseconds, RFC 3339 with offset, or +30d from now
     #[arg(
         long,
         value_name = "TIME",
@@ -28,13 +28,13 @@ pub struct Repeat {
         requires = "repeat"
     )]
     until: Option<When>,
-    /// Number of deliveries [default: no limit]
+    /// Number of occurrences to deliver [default: no limit]
     #[arg(long, requires = "repeat", value_parser = clap::value_parser!(i64).range(1..))]
     count: Option<i64>,
-    /// Delay each occurrence by a part of this span, which depends only on the schedule key
+    /// Delay each occurrence by up to this span; the delay is computed from the schedule key, and is the same each time
     #[arg(long, value_name = "SPAN", allow_hyphen_values = true, value_parser = span, requires = "repeat")]
     jitter: Option<Duration>,
-    /// Occurrences to deliver if they are more than a minute late [default: latest]
+    /// Which occurrences to deliver if they are more than a minute late [default: latest]
     #[arg(long, value_parser = ["latest", "all", "skip"], requires = "repeat")]
     missed: Option<String>,
 }

@@ -12,10 +12,10 @@ pub enum TopicCommand {
     Create {
         /// The topic
         name: String,
-        /// Number of partitions; -1 uses the broker's default
+        /// Number of partitions; -1 uses the cluster's default
         #[arg(short, long, default_value_t = -1, allow_negative_numbers = true)]
         partitions: i32,
-        /// Replication factor; -1 uses the broker's default
+        /// Replication factor; -1 uses the cluster's default
         #[arg(short, long, default_value_t = -1, allow_negative_numbers = true)]
         replication_factor: i32,
         /// A setting of the topic; may be given several times
@@ -42,7 +42,7 @@ pub enum TopicCommand {
         #[arg(long)]
         dry_run: bool,
     },
-    /// Bring a deleted topic back from the backup, with its settings, its records and the places of its groups; needs chronosdb
+    /// Bring a deleted topic back from the backup, with its settings, its records and the offsets of its groups (runs the chronosdb binary)
     Restore(RestoreArgs),
     /// Commands that use the admin API
     #[command(flatten)]

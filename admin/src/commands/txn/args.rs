@@ -29,7 +29,7 @@ pub enum TxnCommand {
         #[arg(value_name = "TXN_ID")]
         id: String,
     },
-    /// Abort a transaction that find-hanging shows, in one partition. For any other transaction use terminate, since this would tear it
+    /// Abort a transaction that find-hanging shows, in one partition. For any other transaction use terminate: an abort in only one partition would break its atomicity
     Abort(AbortArgs),
     /// Find open transactions that no coordinator will end
     FindHanging {
@@ -39,7 +39,7 @@ pub enum TxnCommand {
         /// Only this partition of the one --topic
         #[arg(short, long)]
         partition: Option<i32>,
-        /// Only transactions without a new record for this long; give the broker's transaction.max.timeout.ms
+        /// Only transactions without a new record for this long; give the value of the cluster's transaction.max.timeout.ms
         #[arg(long, value_name = "SPAN", allow_hyphen_values = true, default_value = "15m", value_parser = span)]
         max_transaction_timeout: Duration,
     },
@@ -57,7 +57,7 @@ pub struct AbortArgs {
     /// First offset of the transaction in the partition, as shown by find-hanging
     #[arg(long, value_name = "OFFSET", required_unless_present = "producer_id")]
     pub start_offset: Option<i64>,
-    /// The producer id, for brokers that cannot list producers
+    /// The producer id, for Kafka brokers that cannot list producers
     #[arg(long, conflicts_with = "start_offset", requires_all = ["producer_epoch", "coordinator_epoch"])]
     pub producer_id: Option<i64>,
     /// The producer's epoch

@@ -47,19 +47,19 @@ const HELP: &str = "The command gets the value on its standard input, and the va
 pub struct WorkArgs {
     /// The topic
     topic: String,
-    /// The share group. A new one gets only new records, unless group setup says otherwise
+    /// The share group. A new group gets only records that arrive from now on, unless `group setup` says otherwise
     #[arg(short, long)]
     group: String,
     /// How many commands run at once
     #[arg(long, default_value_t = 1, value_parser = value_parser!(u32).range(1..=1_000))]
     jobs: u32,
-    /// Stop after so many tries
+    /// Stop after this many tries
     #[arg(long, value_parser = value_parser!(u32).range(1..))]
     count: Option<u32>,
     /// End a command that runs longer, and release its record: SIGTERM, and SIGKILL after 5s
     #[arg(long, value_name = "SPAN", value_parser = time::span)]
     timeout: Option<Duration>,
-    /// End a command in the same way when it has lost its lock, because another worker can get its record
+    /// End a command as --timeout does when the lock of its record is lost, because another worker can then get the record
     #[arg(long)]
     end_on_lost_lock: bool,
     /// Accept a record without running the command if its chronos-deliver-by has passed

@@ -60,7 +60,7 @@ pub const KEYS: [Key; 14] = [
         MULTIPLIER,
         Kind::Double(1.0, 100.0),
         "2",
-        "Each wait is so many times as long as the one before.",
+        "Factor by which each wait is longer than the one before.",
     ),
     dynamic(
         JITTER,
@@ -78,7 +78,7 @@ pub const KEYS: [Key; 14] = [
         PARKED_MAX,
         Kind::Int(1, 1_000_000),
         "100000",
-        "A partition hands out no new records while so many wait for a try, for their key or for their dead letter.",
+        "A partition hands out no new records while this many of its records wait for a try, for their key or for their dead letter.",
     ),
     dynamic(
         KEY_CONCURRENCY,

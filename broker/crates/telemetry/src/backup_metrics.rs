@@ -16,7 +16,7 @@ pub struct BackupMetrics {
 impl BackupMetrics {
     pub(super) fn new(r: &Register<'_>) -> Result<Self, prometheus::Error> {
         Ok(Self {
-            age: r.float("chronos_backup_age_seconds", "Age of the newest complete point of the backup; without one, the time since the first attempt. 0 unless this node is the controller and has backup.url.")?,
+            age: r.float("chronos_backup_age_seconds", "Age of the newest complete restore point of the backup; without one, the time since the first attempt. 0 unless this node is the controller and has backup.url.")?,
             age_limit: r.float("chronos_backup_age_limit_seconds", "The age above which the backup is late.")?,
         })
     }

@@ -46,12 +46,12 @@ impl ScheduleMetrics {
             )?,
             pending: r.gauges(
                 "chronos_schedule_pending_messages",
-                "Held records that wait for delivery.",
+                "Number of records that are held now.",
                 &["topic"],
             )?,
             pending_bytes: r.gauges(
                 "chronos_schedule_pending_bytes",
-                "Size of the records that wait for delivery.",
+                "Size of the records that are held now.",
                 &["topic"],
             )?,
             limited: r.gauges(
@@ -74,11 +74,11 @@ impl ScheduleMetrics {
             )?,
             timers_in_memory: r.gauge(
                 "chronos_schedule_timers_in_memory",
-                "Timers in memory, about 80 bytes each.",
+                "Held records with an entry in memory, about 80 bytes each.",
             )?,
             accepted: r.counters(
                 "chronos_schedule_accepted_total",
-                "Records that were accepted for a later delivery.",
+                "Records that were accepted and held.",
                 &["topic"],
             )?,
             delivered: r.counters(
@@ -93,7 +93,7 @@ impl ScheduleMetrics {
             )?,
             rescheduled: r.counters(
                 "chronos_schedule_rescheduled_total",
-                "Held records that got another delivery time.",
+                "Held records that were given another due time.",
                 &["topic"],
             )?,
             expired: r.counters(
@@ -103,12 +103,12 @@ impl ScheduleMetrics {
             )?,
             missed: r.counters(
                 "chronos_schedule_missed_total",
-                "Occurrences of schedules that were left out after their planned times: they were more than a minute late, lay in a pause, or an upsert has dropped them.",
+                "Occurrences of schedules that were not delivered: they were more than a minute late, were due during a pause, or were overdue when an upsert dropped them.",
                 &["topic"],
             )?,
             unfound_cancels: r.counters(
                 "chronos_schedule_cancels_not_found_total",
-                "Cancels by header or by schedule id that found no held record: it was delivered, cancelled or never held, or is in another partition.",
+                "Cancels by header or by schedule id that found no held record. The record was delivered, cancelled or never held, or is in another partition.",
                 &["topic"],
             )?,
             ended_upserts: r.counters(
@@ -133,7 +133,7 @@ impl ScheduleMetrics {
             )?,
             lateness: r.histogram(
                 "chronos_schedule_delivery_lateness_seconds",
-                "Time from a held record's delivery time until its delivery was committed, without the wait for the limit of its topic.",
+                "Time from a held record's due time until its delivery was committed, without the wait for the limit of its topic.",
                 seconds,
             )?,
         })

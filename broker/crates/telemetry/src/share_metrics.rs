@@ -37,7 +37,7 @@ impl ShareMetrics {
             given_up: r.counter("chronos_share_given_up_records_total", "Records that share groups have given up, with or without a dead letter.")?,
             removed: r.counter("chronos_share_removed_records_total", "Records that were given up because they were removed from their topic before their next try.")?,
             dead_letters: r.counter("chronos_share_dead_letters_total", "Records that share groups have appended to dead-letter topics.")?,
-            waiting: r.gauge("chronos_share_waiting_records", "Parked records that wait for another try or for their key, of the share groups that this node stores.")?,
+            waiting: r.gauge("chronos_share_waiting_records", "Records that wait for another try, or behind an earlier record of their key, of the share groups that this node stores.")?,
             unsent: r.gauge("chronos_share_unsent_dead_letters", "Records that are given up and not in their dead-letter topic yet, of the share groups that this node stores.")?,
             problems: r.gauge("chronos_share_dead_letter_problems", "Partitions of share groups whose dead letters cannot be written. chronosctl group describe says why.")?,
             oldest_age: r.gauges("chronos_share_oldest_unfinished_age_seconds", "Seconds since the oldest unfinished record of a share group was appended, for the 100 groups of this node with the oldest. A group without one is left out.", &["group"])?,

@@ -25,9 +25,9 @@ use storage::{
 /// A command about log files.
 #[derive(Debug, Subcommand)]
 pub enum WalCommand {
-    /// Print each intact frame of a partition's log
+    /// Print each intact frame (stored batch) of a partition's log
     Dump(DumpArgs),
-    /// Check each frame in the logs of one or more partitions
+    /// Check each frame (stored batch) in the logs of one or more partitions
     Verify(VerifyArgs),
 }
 

@@ -23,7 +23,7 @@ pub struct Subject {
     /// Number of partitions of a created topic
     #[arg(short, long, default_value_t = 100, value_parser = clap::value_parser!(i32).range(1..))]
     pub partitions: i32,
-    /// Process id of a broker on this machine: adds its CPU time
+    /// Process id of a node or a Kafka broker on this machine; the result then shows its CPU time
     #[arg(long, value_name = "PID")]
     pub broker_pid: Option<u32>,
 }

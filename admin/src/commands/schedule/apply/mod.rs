@@ -47,10 +47,10 @@ pub struct ApplyArgs {
     topic: String,
     #[command(flatten)]
     file: FileArgs,
-    /// The beginning of all schedule keys that the file owns
+    /// The text with which each schedule key of the file must begin; --prune cancels only schedules with this prefix
     #[arg(long, value_name = "TEXT")]
     prefix: Option<OsString>,
-    /// Cancel the recurring schedules with the prefix that the file does not have
+    /// Cancel the schedules that have the prefix and are not in the file
     #[arg(long, requires = "prefix")]
     prune: bool,
     /// Print the difference, and change nothing

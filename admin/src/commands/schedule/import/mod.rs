@@ -44,16 +44,16 @@ pub struct ImportArgs {
     topic: String,
     #[command(flatten)]
     file: FileArgs,
-    /// The clients whose partitioner places the keys [default: that of the exported topic, or else java]
+    /// Choose the partition of each key as this client does [default: that of the exported topic, or else java]
     #[arg(long, value_name = "CLIENT", value_parser = partitioner_parser())]
     partitioner: Option<Partitioner>,
-    /// The treatment of records whose time has passed [default: leave them out, and fail]
+    /// What to do with records whose due time has passed [default: leave them out, and fail]
     #[arg(long, value_name = "ACTION")]
     overdue: Option<Overdue>,
-    /// Hold also the timers that an earlier import has had, for example after you have cancelled a wrong one; a repetition needs the same label
+    /// Import records even if an earlier import had them, for example after you have cancelled a wrong import. Choose a new label, and give the same label if you repeat this import
     #[arg(long, value_name = "LABEL", value_parser = NonEmptyStringValueParser::new())]
     as_new: Option<String>,
-    /// Leave out the timers whose schedule keys the topic holds; a repetition does not import them either [default: import nothing, and fail]
+    /// Leave out records whose schedule keys the topic already holds; repeating the import does not add them either [default: import nothing, and fail]
     #[arg(long)]
     skip_held: bool,
     /// Check and count the records, and hold nothing

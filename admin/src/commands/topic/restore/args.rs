@@ -19,31 +19,31 @@ use crate::commands::schedule::Overdue;
 pub struct RestoreArgs {
     /// The topic
     pub(super) name: String,
-    /// A settings file of the nodes, which has the keys of the bucket [default: /etc/chronos/chronos.toml, if it exists]
+    /// A settings file of the nodes, from which the access keys of the bucket are read [default: /etc/chronos/chronos.toml, if it exists]
     #[arg(long, value_name = "FILE")]
     node_config: Option<String>,
     /// The bucket or the folder [default: backup.url of --node-config, else that of the cluster]
     #[arg(long, value_name = "URL")]
     backup: Option<String>,
-    /// Take the last point up to this time, such as 2027-01-31T14:02:00+01:00 or -10m [default: the last point before the deletion]
+    /// Use the backup's last restore point at or before this time, such as 2027-01-31T14:02:00+01:00 or -10m [default: the last point before the deletion]
     #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
     at: Option<When>,
-    /// Take a point of this generation, or of this cluster id [default: the id of the cluster]
+    /// Use a restore point of this generation or cluster id, as `chronosdb backup list` names it [default: the id of the cluster]
     #[arg(long, value_name = "NAME", allow_hyphen_values = true)]
     from: Option<String>,
-    /// Also take a partial point, and partitions whose backup is damaged
+    /// Also accept a restore point in which some partitions are behind, and partitions whose backup is damaged
     #[arg(long)]
     allow_partial: bool,
     /// How long to wait for a bucket that is unreachable, overloaded or failing [default: 15m]
     #[arg(long, value_name = "DURATION")]
     wait: Option<String>,
-    /// Add to a topic of this name that exists, because a client or an interrupted restore has created it
+    /// Add the records to the topic if it already exists, for example because a client or an interrupted restore has created it
     #[arg(long)]
     pub(super) merge: bool,
-    /// Leave out the delivered records, also those that groups had not finished
+    /// Restore only the held records; delivered records are left out, even if a group had not finished them
     #[arg(long)]
     pub(super) held_only: bool,
-    /// The treatment of held records whose time has passed
+    /// What to do with held records whose due time has passed
     #[arg(long, value_name = "ACTION", default_value = "deliver")]
     pub(super) overdue: Overdue,
     /// A folder with space for the topic and the state of the groups [default: the folder for temporary files]

@@ -263,7 +263,7 @@ pub(super) async fn back_up(visit: &Visit) -> Result<Plan> {
         .into_inner()
         .backup
         .unwrap_or_default();
-    let summary = html! { p { "This copies all that is acked to " code { (backup.url) } ", and waits for a complete point." } };
+    let summary = html! { p { "This copies all that is acked to " code { (backup.url) } ", and waits for a complete restore point." } };
     Ok(Plan::new(
         summary,
         Command::new("backup now"),

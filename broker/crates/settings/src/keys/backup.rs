@@ -14,7 +14,7 @@ pub(super) const KEYS: [Key; 11] = [
         "backup.interval.ms",
         Kind::Long(100, I32),
         "60000",
-        "Time between two points of the backup, in milliseconds (1 minute).",
+        "Time between two restore points of the backup, in milliseconds (1 minute).",
     ),
     key(
         "backup.full.interval.ms",
@@ -26,13 +26,13 @@ pub(super) const KEYS: [Key; 11] = [
         "backup.retention.ms",
         Kind::Long(0, I64),
         "604800000",
-        "Shortest time for which a point can be restored, in milliseconds (7 days).",
+        "Shortest time for which the backup keeps a restore point, in milliseconds (7 days).",
     ),
     key(
         "backup.max.bytes.per.second",
         Kind::Long(100_000, I64),
         "50000000",
-        "Highest rate at which a node uploads, and at which the controller reads the backup again.",
+        "Highest rate at which a node uploads, and at which the controller reads the backup to verify it.",
     ),
     key(
         "backup.s3.endpoint",

@@ -41,7 +41,7 @@ pub(super) const KEYS: [Key; 15] = [
         "cluster.clock.skew.max.ms",
         Kind::Long(1, I64),
         "1000",
-        "How far the clock of a node may be from those of the others, in milliseconds. Beyond that, the node uses their time, and leads only if no other can. Of only two clocks, neither counts as right then.",
+        "How far the clock of a node may be from those of the others, in milliseconds. A node whose clock is further off uses the time of the others, and leads a partition only if no other node can. If only two clocks are known and they differ by more, the node delivers by the slower one.",
     ),
     key(
         "cluster.heartbeat.interval.ms",
@@ -59,7 +59,7 @@ pub(super) const KEYS: [Key; 15] = [
         "cluster.session.timeout.ms",
         Kind::Long(2_000, 300_000),
         "2000",
-        "Silence in either direction after which a node is lost, and after which a node without a majority stops serving clients, in milliseconds.",
+        "How long a node may be silent or unreachable before it counts as lost, in milliseconds. A node that reaches no majority for this time stops serving clients.",
     ),
     key(
         "replica.lag.time.max.ms",

@@ -56,7 +56,7 @@ pub(super) const KEYS: [Key; 12] = [
         "forward.retention.ms",
         Kind::Long(-1, I64),
         "604800000",
-        "How old records can become that are not forwarded yet, in milliseconds (7 days), even if the retention of their topic is shorter. -1 removes the limit.",
+        "Age up to which the node keeps records that are not forwarded yet, in milliseconds (7 days), even if the retention of their topic is shorter. -1 removes the limit.",
     ),
     dynamic(
         "forward.retention.bytes",

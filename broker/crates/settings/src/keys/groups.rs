@@ -116,7 +116,7 @@ pub(super) const KEYS: [Key; 22] = [
         "offsets.retention.minutes",
         Kind::Int(1, I32),
         "10080",
-        "How long the committed offsets of a group without members are kept, in minutes. The time begins when the records are due that its topics held when it became empty.",
+        "How long the committed offsets of a group without members are kept, in minutes. If the group's topics held records when it became empty, the time counts from the latest due time of those records.",
     ),
     key(
         "offsets.retention.check.interval.ms",

@@ -128,7 +128,7 @@ pub(super) const KEYS: [Key; 24] = [
         "log.flush.interval.messages",
         Kind::Long(1, I64),
         "9223372036854775807",
-        "Sync a log after so many messages. The last of them is acknowledged after the sync.",
+        "Sync a log after this many records. The last of them is acknowledged after the sync.",
     ),
     dynamic(
         "log.flush.interval.ms",

@@ -80,7 +80,7 @@ pub(super) const KEYS: [Key; 15] = [
         "queued.max.request.bytes",
         Kind::Long(-1, I64),
         "-1",
-        "Total size of the requests that the node receives at the same time, in bytes. If it is exceeded, requests wait that have more than 65536 bytes left to receive. One user gets half of it. -1 stands for a quarter of the memory of the node.",
+        "Total size of the requests that the node receives at the same time, in bytes. If it is exceeded, a request waits if more than 65536 of its bytes are still to be received. One user gets half of it. -1 stands for a quarter of the memory of the node.",
     ),
     key(
         "max.incremental.fetch.session.cache.slots",

@@ -20,13 +20,13 @@ pub(super) const KEYS: [Key; 15] = [
         "pull.topic",
         Kind::Text,
         "",
-        "Topic of this cluster that gets them. Without one, it has the name of the inbox.",
+        "Topic of this cluster that gets the pulled records. Without one, it has the name of the inbox.",
     ),
     key(
         "pull.back",
         Kind::Bool,
         "false",
-        "Forward all records of pull.topic to the topic of that name in the other cluster.",
+        "Forward all records of pull.topic, when they are due, to the topic of the same name in the other cluster.",
     ),
     key(
         "pull.prefix",
@@ -62,13 +62,13 @@ pub(super) const KEYS: [Key; 15] = [
         "pull.overdue",
         Kind::Text,
         "",
-        "The rule for records that were due before the job began: deliver or drop. Required unless the start is latest.",
+        "What to do with records that were due before the job began: deliver or drop. Required unless the start is latest.",
     ),
     key(
         "pull.after.ms",
         Kind::Long(0, I64),
         "0",
-        "Delay of a pulled record that has no delivery time of its own, in milliseconds. With 0, the topic's chronos.deliver.after.ms applies.",
+        "Delay of a pulled record that has no due time of its own, in milliseconds. With 0, the topic's chronos.deliver.after.ms applies.",
     ),
     key(
         "pull.key.is.schedule.key",
@@ -80,13 +80,13 @@ pub(super) const KEYS: [Key; 15] = [
         "pull.scheduler.headers",
         Kind::Bool,
         "false",
-        "With pull.key.is.schedule.key: give records the headers and the key with which the scheduler of etf1 delivers them.",
+        "With pull.key.is.schedule.key: give records the same headers and key as etf1/kafka-message-scheduler does when it delivers them.",
     ),
     key(
         "pull.wait.for.inbox",
         Kind::Text,
         "",
-        "Deliver a record only when the job has read the inbox up to its due time: true or false. Without a value, a new job does so, and an existing one stays as it is.",
+        "Deliver a record only when the job has read the inbox up to its due time: true or false. Without a value, a new job uses true, and an existing job keeps its value.",
     ),
     key(
         "pull.job",

@@ -32,12 +32,12 @@ pub(super) const KEYS: [Key; 6] = [
         "schedule.header.aliases",
         Kind::Text,
         "",
-        "Headers of other schedulers that set a delivery time as well: a comma-separated list of NAME:UNIT. Units are s and ms (since 1970), after-s and after-ms (from now).",
+        "Headers of other schedulers that set a due time as well: a comma-separated list of NAME:UNIT. Units are s and ms (since 1970), after-s and after-ms (from now).",
     ),
     key(
         "schedule.zoneinfo.dir",
         Kind::Text,
         "",
-        "Folder with time zone data for recurring schedules, for example /usr/share/zoneinfo. Without one, the node uses the data of its release.",
+        "Folder with time zone data for schedules, for example /usr/share/zoneinfo. Without one, the node uses the data of its release.",
     ),
 ];

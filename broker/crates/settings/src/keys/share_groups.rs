@@ -122,7 +122,7 @@ pub(super) const KEYS: [Key; 22] = [
         "share.retention.ms",
         Kind::Long(-1, I64),
         "1209600000",
-        "How old records can become that a share group with back-off or dead letters has not finished, in milliseconds (14 days), even if the retention of their topic is shorter. -1 removes the limit.",
+        "Age up to which the node keeps records that a share group with back-off or dead letters has not finished, in milliseconds (14 days), even if the retention of their topic is shorter. -1 removes the limit.",
     ),
     dynamic(
         "share.retention.bytes",

@@ -71,7 +71,7 @@ pub(super) const TOPIC_KEYS: [Key; 48] = [
         super::COPIED_HEADERS,
         Kind::OneOf(&["ignore", "obey"]),
         Value("ignore"),
-        "Whether a message id, schedule key, deadline or past delivery time acts again if a consumer has copied it from a stored record. After an upgrade, existing topics can have the default obey.",
+        "What happens to a message id, schedule key, deadline or past due time that a program has copied from a record that it consumed. With ignore, the copied header does not act again. With obey, it acts like a new one. After an upgrade, existing topics can have the default obey.",
     ),
     acts(
         super::LOST_IDS,
@@ -89,7 +89,7 @@ pub(super) const TOPIC_KEYS: [Key; 48] = [
         DELAY_SETTING,
         Kind::Long(0, I64),
         Value("0"),
-        "Delay of a produced or pulled record that has no delivery time of its own, in milliseconds. Cancels and recurring schedules get no delay. 0 turns this off.",
+        "Delay of a produced or pulled record that has no due time of its own, in milliseconds. Cancels and schedules get no delay. 0 turns this off.",
     ),
     acts(
         super::INVALID_HEADERS,
@@ -113,7 +113,7 @@ pub(super) const TOPIC_KEYS: [Key; 48] = [
         super::ENDED_SCHEDULES,
         Kind::OneOf(&["remember", "forget"]),
         Value("remember"),
-        "What happens to a recurring schedule that has reached its count. With remember, sending it again changes nothing. With forget, that starts it anew, and other times always restart the count. After an upgrade, existing topics can have the default forget.",
+        "What happens to a schedule that has reached its count. With remember, sending it again changes nothing. With forget, sending it again starts it anew, and changing the times of a schedule always restarts its count. After an upgrade, existing topics can have the default forget.",
     ),
     acts(
         super::MAX_DELIVERIES,
@@ -137,13 +137,13 @@ pub(super) const TOPIC_KEYS: [Key; 48] = [
         super::PARTITION_CHECK,
         Kind::Bool,
         Value("true"),
-        "Refuse a recurring schedule that is not in the partition of its record key, and refuse more partitions while there are schedules. Both could let a schedule exist twice.",
+        "Refuse a schedule that is not in the partition of its record key, and refuse more partitions while there are schedules. Both could let a schedule exist twice.",
     ),
     acts(
         super::PARTITIONER,
         Kind::OneOf(&["any", "java"]),
         Value("any"),
-        "With java, a record or cancel with a schedule key is refused outside the partition that Java's partitioner chooses for its record key. With any, and in the topic of a pull job, it is accepted, and the health check reports producers that disagree.",
+        "With java, a record or cancel with a schedule key is refused outside the partition that Java's partitioner chooses for its record key. With any, and in the topic of a pull job, such a record is accepted, and the health check reports producers that disagree.",
     ),
     acts(
         "cleanup.policy",
@@ -197,7 +197,7 @@ pub(super) const TOPIC_KEYS: [Key; 48] = [
         "flush.messages",
         Kind::Long(1, I64),
         Broker("log.flush.interval.messages"),
-        "Sync a log after so many messages. The last of them is acknowledged after the sync.",
+        "Sync a log after this many records. The last of them is acknowledged after the sync.",
     ),
     acts(
         "flush.ms",

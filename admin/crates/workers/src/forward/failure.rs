@@ -5,13 +5,14 @@ use std::time::Duration;
 use rdkafka::error::{KafkaError, RDKafkaErrorCode as Code};
 use tokio::time::Instant;
 
+use super::cause::Cause;
 use crate::job::events;
 
 /// Why a call of the target did not succeed.
 #[derive(Debug)]
 pub(super) enum Failure {
     /// The target refuses a record of the transaction, and will refuse it again. Nothing is committed.
-    Refused(String),
+    Refused(Cause),
     /// The target or the connection has a problem that will pass. It is unknown whether the transaction is committed: the stored progress tells.
     Interrupted(String),
     /// The target answers with `POLICY_VIOLATION`. Azure Event Hubs does so while it throttles a producer.
@@ -24,44 +25,6 @@ pub(super) enum Failure {
     Source(String),
     /// The worker cannot go on.
     Final(String),
-}
-
-/// The cause of [`Failure::Refused`] for a large record.
-pub(super) const TOO_LARGE: &str = "the record is larger than the topic's max.message.bytes allows; raise it, or compress records with -c compression.type=gzip";
-
-/// The causes that are faults of a topic, and not of a record.
-const NO_TOPIC: &str = "the target has no such topic, and does not create it; create it";
-const NOT_ALLOWED: &str = "the target's user may not write to the topic; allow WRITE and DESCRIBE";
-/// The cause for a timestamp outside `message.timestamp.before.max.ms` or `message.timestamp.after.max.ms`.
-pub(super) const WRONG_TIMESTAMP: &str =
-    "the target refuses the timestamp of the record; check the clocks";
-
-/// Returns whether a refusal has nothing to do with the record.
-pub(super) fn is_of_topic(cause: &str) -> bool {
-    cause.ends_with(NO_TOPIC) || cause.ends_with(NOT_ALLOWED)
-}
-
-/// Returns the sentence for an error code, with what to do about it.
-pub(super) fn explain(code: Code) -> String {
-    let text = match code {
-        Code::MessageSizeTooLarge | Code::MessageBatchTooLarge | Code::InvalidMessageSize => {
-            TOO_LARGE
-        }
-        Code::UnknownTopicOrPartition | Code::UnknownTopic | Code::UnknownPartition => NO_TOPIC,
-        Code::TopicAuthorizationFailed => NOT_ALLOWED,
-        Code::InvalidTimestamp => WRONG_TIMESTAMP,
-        Code::InvalidRecord => {
-            "the target does not accept the record; a compacted topic needs keys"
-        }
-        Code::TransactionalIdAuthorizationFailed | Code::ClusterAuthorizationFailed => {
-            "the target's user may not write in transactions; allow WRITE and DESCRIBE for the transactional id, or forward with --at-least-once"
-        }
-        Code::UnsupportedFeature | Code::UnsupportedVersion => {
-            "the target does not support transactions; forward with --at-least-once"
-        }
-        other => return other.to_string(),
-    };
-    text.to_owned()
 }
 
 /// Returns whether an error code means [`Failure::Fenced`].
@@ -79,11 +42,8 @@ impl Failure {
     /// Returns the cause for a message.
     pub(super) fn cause(&self) -> &str {
         match self {
-            Self::Refused(why)
-            | Self::Interrupted(why)
-            | Self::Login(why)
-            | Self::Source(why)
-            | Self::Final(why) => why,
+            Self::Refused(cause) => &cause.text,
+            Self::Interrupted(why) | Self::Login(why) | Self::Source(why) | Self::Final(why) => why,
             Self::Throttled => THROTTLED,
             Self::Fenced => "the target has ended a transaction that took too long",
         }
@@ -94,7 +54,7 @@ impl Failure {
         let code = error.rdkafka_error_code().unwrap_or(Code::Unknown);
         let mut codes = delivery.into_iter().chain([code]);
         if let Some(refusal) = codes.find(|code| events::is_refusal(*code)) {
-            return Self::Refused(explain(refusal));
+            return Self::Refused(Cause::of(refusal));
         }
         if [delivery, Some(code)].contains(&Some(Code::PolicyViolation)) {
             return Self::Throttled;
@@ -104,7 +64,7 @@ impl Failure {
             Code::TransactionalIdAuthorizationFailed
             | Code::ClusterAuthorizationFailed
             | Code::UnsupportedFeature
-            | Code::UnsupportedVersion => Self::Final(explain(code)),
+            | Code::UnsupportedVersion => Self::Final(Cause::of(code).text),
             _ => match error {
                 KafkaError::Transaction(error) => Self::Interrupted(error.string()),
                 other => Self::Interrupted(other.to_string()),
@@ -138,7 +98,7 @@ impl Fault {
     pub(super) fn classify(&mut self, failure: Failure, now: Instant) -> Failure {
         match failure {
             Failure::Throttled if self.has_lasted(now) => {
-                Failure::Refused(explain(Code::PolicyViolation))
+                Failure::Refused(Cause::of(Code::PolicyViolation))
             }
             other => other,
         }
@@ -170,7 +130,9 @@ mod tests {
     fn errors_are_classified_by_what_helps() {
         let failure = |code, refusal| Failure::new(&KafkaError::MessageProduction(code), refusal);
         let too_large = failure(Code::MessageSizeTooLarge, None);
-        assert!(matches!(too_large, Failure::Refused(why) if why.contains("max.message.bytes")));
+        assert!(
+            matches!(too_large, Failure::Refused(cause) if cause.text.contains("max.message.bytes"))
+        );
         let refused = failure(Code::PurgeQueue, Some(Code::UnknownTopicOrPartition));
         assert!(matches!(refused, Failure::Refused(_)));
         assert!(matches!(failure(Code::Fenced, None), Failure::Fenced));

@@ -7,6 +7,7 @@
 //! has their outcomes and the numbers of dead letters.
 
 mod batch;
+mod cause;
 mod continuation;
 mod dead_letter;
 mod failure;

@@ -6,6 +6,7 @@ use admin_client::wire::{TopicInfo, TopicPartition};
 use uuid::Uuid;
 
 use super::{
+    cause::Cause,
     continuation::{Bounds, Continuation},
     progress::{Progress, Stored},
 };
@@ -60,7 +61,7 @@ enum LastRecord {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Refusal {
     pub(super) offset: i64,
-    pub(super) cause: String,
+    pub(super) cause: Cause,
     /// Whether the record is too large for the dead-letter topic.
     pub(super) is_too_large: bool,
 }

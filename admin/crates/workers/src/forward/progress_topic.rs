@@ -14,7 +14,8 @@ use tokio::{runtime::Handle, time::Instant};
 use uuid::Uuid;
 
 use super::{
-    failure::{self, Failure},
+    cause::Cause,
+    failure::Failure,
     progress::{Job, Stored, TOPIC},
 };
 use crate::job::{events::Events, stop::Stop};
@@ -109,7 +110,7 @@ pub(super) fn create(config: &ClientConfig, runtime: &Handle) -> Result<(), Fail
             }
             code => Err(Failure::Interrupted(format!(
                 "cannot create the topic {TOPIC}: {}",
-                failure::explain(code)
+                Cause::of(code)
             ))),
         },
     }

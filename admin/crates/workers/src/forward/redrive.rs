@@ -19,6 +19,7 @@ use self::{
 };
 use super::{
     batch::BatchLimit,
+    cause::Cause,
     dead_letter::{self, ADDED},
     failure::{Failure, THROTTLED},
     ledger::Ledger,
@@ -202,7 +203,7 @@ impl Round<'_, '_, '_> {
             return open(routing::circle_cause(&topic));
         }
         let count = match (self.target).partition_count(&topic, &mut self.worker.target_outage) {
-            Err(Failure::Refused(cause)) => return open(format!("topic {topic}: {cause}")),
+            Err(Failure::Refused(cause)) => return open(cause.in_topic(&topic).text),
             count => count?,
         };
         let key = record_headers::value(record, record_headers::SCHEDULER_TARGET_KEY);
@@ -241,7 +242,7 @@ impl Round<'_, '_, '_> {
             let sent = self
                 .send(some, their_plans)
                 .map_err(|failure| match failure {
-                    Failure::Throttled => Failure::Refused(THROTTLED.to_owned()),
+                    Failure::Throttled => Failure::Refused(Cause::other(THROTTLED)),
                     other => other,
                 });
             match sent {
@@ -251,7 +252,7 @@ impl Round<'_, '_, '_> {
                     self.worker.refused_letters = Refused {
                         // Dead letters are mostly refused again for the same reason, so the search begins with the first.
                         limit: BatchLimit::after_refusal(1),
-                        letter: (count == 1).then(|| (self.position(first), cause.clone())),
+                        letter: (count == 1).then(|| (self.position(first), cause.text.clone())),
                     };
                     self.target.abort()?;
                     if is_known {

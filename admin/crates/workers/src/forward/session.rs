@@ -19,7 +19,8 @@ use tokio::time::Instant;
 
 use super::{
     batch::{Batch, BatchLimit},
-    failure::{Failure, WRONG_TIMESTAMP},
+    cause::CauseKind,
+    failure::Failure,
     partitions::Partitions,
     progress::Stored,
     routing::{self, Route},
@@ -246,7 +247,7 @@ impl<'w, 'a> Session<'w, 'a> {
             (self.partitions.refusal(place, offset)).map(|refusal| refusal.cause.clone())
         {
             let distance_ms = own_time.map_or(0, |own| own.abs_diff(now_ms()));
-            if cause != WRONG_TIMESTAMP
+            if cause.kind != CauseKind::WrongTimestamp
                 || !self
                     .worker
                     .timestamps
@@ -262,11 +263,7 @@ impl<'w, 'a> Session<'w, 'a> {
         let timestamp = self.worker.timestamps.choose(topic, own_time, now_ms);
         let count = match self.partition_count(topic) {
             Err(Failure::Refused(cause)) => {
-                return self.on_refusal(
-                    record,
-                    (origin, topic),
-                    &format!("topic {topic}: {cause}"),
-                );
+                return self.on_refusal(record, (origin, topic), &cause.in_topic(topic));
             }
             count => count?,
         };

@@ -15,6 +15,7 @@ use tokio::time::Instant;
 
 pub(super) use self::connection::{Claim, Connection};
 use super::{
+    cause::Cause,
     failure::{self, Failure},
     ledger::Ledger,
     progress::{Progress, TOPIC},
@@ -64,7 +65,7 @@ pub(super) struct Target<'a> {
     producer: BaseProducer<Events>,
     storage: Storage,
     /// The number of partitions of each topic, or why it cannot be written, and when the target was asked.
-    partition_counts: HashMap<String, (Result<usize, String>, Instant)>,
+    partition_counts: HashMap<String, (Result<usize, Cause>, Instant)>,
     /// When the target did not create a topic.
     waited_in_vain: Option<Instant>,
 }
@@ -193,7 +194,7 @@ impl<'a> Target<'a> {
                     if timeout == CREATION_TIMEOUT && code == Code::UnknownTopicOrPartition {
                         self.waited_in_vain = Some(Instant::now());
                     }
-                    break Err(failure::explain(code));
+                    break Err(Cause::of(code));
                 }
                 Err(code) => return Err(Failure::Interrupted(code.to_string())),
                 Ok(count) => break Ok(count),
@@ -389,7 +390,7 @@ impl<'a> Target<'a> {
             }
         };
         aborted.map_err(|error| match Failure::new(&error, None) {
-            Failure::Refused(why) => Failure::Interrupted(why),
+            Failure::Refused(cause) => Failure::Interrupted(cause.text),
             other => other,
         })
     }

@@ -17,6 +17,7 @@ use uuid::Uuid;
 
 use super::{
     batch::BatchLimit,
+    cause::Cause,
     failure::{Failure, Fault, THROTTLED},
     ledger::Ledger,
     partitions::Refusals,
@@ -145,7 +146,9 @@ pub fn run(
             }
             // A new session mostly helps at once. It reports the outage if the target does not answer.
             Failure::Refused(_) | Failure::Interrupted(_) if worker.has_committed => {}
-            Failure::Refused(why) | Failure::Interrupted(why) | Failure::Login(why) => {
+            Failure::Refused(Cause { text: why, .. })
+            | Failure::Interrupted(why)
+            | Failure::Login(why) => {
                 worker.target_outage.begin(&why);
                 stop.wait(PAUSE);
             }

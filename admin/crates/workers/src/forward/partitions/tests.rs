@@ -185,7 +185,7 @@ fn a_partition_goes_back_to_the_start_of_an_epoch_that_the_leader_lacks() {
     let refusal = Refusal {
         is_too_large: false,
         offset: 15,
-        cause: "too large".into(),
+        cause: Cause::other("too large"),
     };
     partitions.refuse(&place(0), refusal);
     let epoch_end = EpochEnd {
@@ -221,7 +221,7 @@ fn a_refused_record_is_known_when_it_is_read_again() {
     let refusal = Refusal {
         is_too_large: false,
         offset: 4,
-        cause: "too large".into(),
+        cause: Cause::other("too large"),
     };
     partitions.refuse(&place(1), refusal.clone());
     assert_eq!(partitions.refusal(&place(1), 4), Some(&refusal));

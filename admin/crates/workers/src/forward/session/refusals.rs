@@ -7,8 +7,8 @@ use tokio::time::Instant;
 use super::{Destination, Failure, Origin, Session};
 use crate::forward::{
     batch::BatchLimit,
+    cause::{Cause, CauseKind},
     dead_letter::{self, Identity, Source},
-    failure::{TOO_LARGE, is_of_topic},
     partitions::Refusal,
 };
 
@@ -18,20 +18,20 @@ impl Session<'_, '_> {
         &mut self,
         record: &BorrowedMessage<'_>,
         (origin, topic): (&Origin, &str),
-        cause: &str,
+        cause: &Cause,
     ) -> Result<(), Failure> {
-        if topic == origin.target_topic && is_of_topic(cause) {
+        if topic == origin.target_topic && cause.kind == CauseKind::UnusableTopic {
             let fault = self
                 .worker
                 .topic_faults
                 .entry(topic.to_owned())
                 .or_default();
             if !fault.has_lasted(Instant::now()) {
-                self.wait(&origin.place, record.offset(), cause);
+                self.wait(&origin.place, record.offset(), &cause.text);
                 return Ok(());
             }
         }
-        self.refuse(record, &origin.place, cause)
+        self.refuse(record, &origin.place, &cause.text)
     }
 
     /// Sends a record that the target refuses to the dead-letter topic. Without one, its partition waits.
@@ -107,7 +107,7 @@ impl Session<'_, '_> {
     }
 
     /// Finds the record that the target refused: repeats the transaction with half as many records, until it has only one.
-    pub(super) fn split(&mut self, cause: String) -> Result<(), Failure> {
+    pub(super) fn split(&mut self, cause: Cause) -> Result<(), Failure> {
         let Some(batch) = self.abort()? else {
             let why = format!("cannot store the progress in the target: {cause}");
             return Err(Failure::Final(why));
@@ -119,7 +119,7 @@ impl Session<'_, '_> {
         let (place, offset) = batch.first;
         match self.partitions.refusal(&place, offset) {
             // The record was sent to the dead-letter topic.
-            Some(refusal) if cause == TOO_LARGE && !refusal.is_too_large => {
+            Some(refusal) if cause.kind == CauseKind::TooLarge && !refusal.is_too_large => {
                 let refusal = Refusal {
                     is_too_large: true,
                     ..refusal.clone()

@@ -21,8 +21,8 @@ impl Window {
                 );
                 let is_free = matches!(record.lock, Lock::Free { .. });
                 assert!(
-                    !is_free || self.keys.place_of(offset) != KeyPermit::Blocked,
-                    "record {offset} is offered only with a place"
+                    !is_free || self.keys.permit_of(offset) != KeyPermit::Blocked,
+                    "record {offset} is offered only with a permit"
                 );
             }
         }
@@ -33,7 +33,7 @@ impl Window {
         );
         for offset in self.ahead.iter().copied() {
             assert_eq!(
-                self.keys.place_of(offset),
+                self.keys.permit_of(offset),
                 KeyPermit::Blocked,
                 "record {offset} is read ahead only while it is blocked"
             );

@@ -1,4 +1,4 @@
-//! Gives each key a number of places, and gives a free place to the oldest record of its key that has none.
+//! Gives each key a number of permits, and gives a free permit to the oldest record of its key that has none.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -11,17 +11,17 @@ pub(crate) type KeyHash = u64;
 /// Whether the key of an unfinished record lets members get it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum KeyPermit {
-    /// The record has one of the places of its key, or it has no key.
+    /// The record has one of the permits of its key, or it has no key.
     Granted,
-    /// Other records have all places of its key.
+    /// Other records have all permits of its key.
     Blocked,
     /// Its key must be read first: the window was loaded, the limit has changed, or the record was redriven.
     KeyUnknown,
 }
 
-/// The place of a finished record. It stays taken until the commit, because a new leader would deliver that record again.
+/// The permit of a finished record. It stays taken until the commit, because a new leader would deliver that record again.
 #[derive(Clone, Copy, Debug)]
-struct LeftPlace {
+struct ReturnedPermit {
     key: KeyHash,
     /// The version of the window in which the record is finished.
     version: u64,
@@ -37,11 +37,11 @@ pub(crate) struct Backlog {
 /// The unfinished records of one key.
 #[derive(Debug, Default)]
 struct Queue {
-    /// The places that are taken, by unfinished records or as a [`LeftPlace`].
+    /// The permits that are taken, by unfinished records or as a [`ReturnedPermit`].
     taken: usize,
-    /// The unfinished records that have a place.
-    placed: SmallVec<[i64; 2]>,
-    /// The records that wait for a place, ascending.
+    /// The unfinished records that have a permit.
+    granted: SmallVec<[i64; 2]>,
+    /// The records that wait for a permit, ascending.
     blocked: VecDeque<i64>,
 }
 
@@ -52,10 +52,10 @@ impl Queue {
     }
 }
 
-/// The places of all keys that have unfinished records.
+/// The permits of all keys that have unfinished records.
 #[derive(Debug, Default)]
 pub(super) struct Keys {
-    /// The places of each key; 0 if keys do not matter.
+    /// The permits of each key; 0 if keys do not matter.
     pub(super) limit: usize,
     /// The last version of the window that may finish a record with an unknown key.
     pub(super) since: u64,
@@ -63,12 +63,12 @@ pub(super) struct Keys {
     pub(super) unread: BTreeSet<i64>,
     key_of: HashMap<i64, KeyHash>,
     queues: HashMap<KeyHash, Queue>,
-    /// The places that become free with the commit of a version, ascending.
-    left: VecDeque<LeftPlace>,
+    /// The permits that become free with the commit of a version, ascending.
+    left: VecDeque<ReturnedPermit>,
 }
 
 impl Keys {
-    /// Adds a record, and gives it a place if its key has a free one.
+    /// Adds a record, and gives it a permit if its key has a free one.
     pub(super) fn add(&mut self, offset: i64, key: Option<KeyHash>) -> KeyPermit {
         let Some(key) = key else {
             return KeyPermit::Granted;
@@ -77,7 +77,7 @@ impl Keys {
         let queue = self.queues.entry(key).or_default();
         if queue.taken < self.limit {
             queue.taken += 1;
-            queue.placed.push(offset);
+            queue.granted.push(offset);
             KeyPermit::Granted
         } else {
             queue.block(offset);
@@ -85,8 +85,8 @@ impl Keys {
         }
     }
 
-    /// Returns whether a record has a place.
-    pub(super) fn place_of(&self, offset: i64) -> KeyPermit {
+    /// Returns whether a record has a permit.
+    pub(super) fn permit_of(&self, offset: i64) -> KeyPermit {
         let is_blocked = |queue: &Queue| queue.blocked.binary_search(&offset).is_ok();
         if self.unread.contains(&offset) {
             KeyPermit::KeyUnknown
@@ -97,23 +97,23 @@ impl Keys {
         }
     }
 
-    /// Returns whether a record has no place, or may have none.
+    /// Returns whether a record has no permit, or may have none.
     pub(super) fn blocks(&self, offset: i64) -> bool {
-        self.place_of(offset) != KeyPermit::Granted
+        self.permit_of(offset) != KeyPermit::Granted
     }
 
     fn queue_of(&self, offset: i64) -> Option<&Queue> {
         self.queues.get(self.key_of.get(&offset)?)
     }
 
-    /// Returns the later records with the key of a record that have a place.
-    pub(super) fn placed_behind(&self, offset: i64) -> impl Iterator<Item = i64> {
+    /// Returns the later records with the key of a record that have a permit.
+    pub(super) fn granted_behind(&self, offset: i64) -> impl Iterator<Item = i64> {
         let queue = self.queue_of(offset);
-        let placed = queue.into_iter().flat_map(|queue| &queue.placed).copied();
-        placed.filter(move |other| *other > offset)
+        let granted = queue.into_iter().flat_map(|queue| &queue.granted).copied();
+        granted.filter(move |other| *other > offset)
     }
 
-    /// Gives the place of a record to an earlier one of its key that is blocked. Returns that one.
+    /// Gives the permit of a record to an earlier one of its key that is blocked. Returns that one.
     pub(super) fn pass_to_earlier(&mut self, offset: i64) -> Option<i64> {
         let queue = self.queues.get_mut(self.key_of.get(&offset)?)?;
         let earlier = queue
@@ -121,7 +121,10 @@ impl Keys {
             .front()
             .copied()
             .filter(|first| *first < offset)?;
-        *queue.placed.iter_mut().find(|placed| **placed == offset)? = earlier;
+        *queue
+            .granted
+            .iter_mut()
+            .find(|granted| **granted == offset)? = earlier;
         queue.blocked.pop_front();
         queue.block(offset);
         Some(earlier)
@@ -142,32 +145,32 @@ impl Keys {
         if let Ok(index) = queue.blocked.binary_search(&offset) {
             queue.blocked.remove(index);
         } else {
-            queue.placed.retain(|other| *other != offset);
-            self.left.push_back(LeftPlace { key, version });
+            queue.granted.retain(|other| *other != offset);
+            self.left.push_back(ReturnedPermit { key, version });
         }
     }
 
-    /// Frees places, and returns the records that get them, ascending.
+    /// Frees permits, and returns the records that get them, ascending.
     pub(super) fn on_commit(&mut self, committed: u64) -> Vec<i64> {
-        let mut placed = Vec::new();
+        let mut granted = Vec::new();
         let count = self
             .left
-            .partition_point(|place| place.version <= committed);
-        for LeftPlace { key, .. } in self.left.drain(..count) {
+            .partition_point(|permit| permit.version <= committed);
+        for ReturnedPermit { key, .. } in self.left.drain(..count) {
             let Some(queue) = self.queues.get_mut(&key) else {
                 continue;
             };
             match queue.blocked.pop_front() {
                 Some(next) => {
-                    queue.placed.push(next);
-                    placed.push(next);
+                    queue.granted.push(next);
+                    granted.push(next);
                 }
                 None if queue.taken > 1 => queue.taken -= 1,
                 None => drop(self.queues.remove(&key)),
             }
         }
-        placed.sort_unstable();
-        placed
+        granted.sort_unstable();
+        granted
     }
 
     /// Returns the blocked records of the key that has the most.
@@ -187,27 +190,27 @@ impl Keys {
         self.key_of.keys().chain(&self.unread).copied()
     }
 
-    /// Panics if a key has too many places, or leaves one unused.
+    /// Panics if a key has too many permits, or leaves one unused.
     #[cfg(test)]
     pub(super) fn assert_invariants(&self) {
         let mut queued = 0;
         for (key, queue) in &self.queues {
-            let left = self.left.iter().filter(|place| place.key == *key).count();
+            let left = self.left.iter().filter(|permit| permit.key == *key).count();
             assert_eq!(
                 queue.taken,
-                queue.placed.len() + left,
-                "each taken place has its record"
+                queue.granted.len() + left,
+                "each taken permit has its record"
             );
             assert!(
                 queue.taken <= self.limit,
-                "a key has no more places than the limit"
+                "a key has no more permits than the limit"
             );
             assert!(
                 queue.blocked.is_empty() || queue.taken == self.limit,
-                "a record is blocked only if its key has no free place"
+                "a record is blocked only if its key has no free permit"
             );
             assert!(queue.blocked.iter().is_sorted(), "blocked records ascend");
-            queued += queue.placed.len() + queue.blocked.len();
+            queued += queue.granted.len() + queue.blocked.len();
         }
         assert_eq!(
             queued,

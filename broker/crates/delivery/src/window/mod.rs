@@ -433,7 +433,7 @@ impl Window {
         self.runs
             .set(offsets.clone(), Some(Record { lock, ..record }));
         if self.is_ordered() {
-            // A record that was locked before the limit was set can be without a place.
+            // A record that was locked before the limit was set can be without a permit.
             for offset in offsets {
                 if self.keys.blocks(offset) {
                     self.block(offset, record.failures, rules);

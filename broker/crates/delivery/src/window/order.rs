@@ -1,11 +1,11 @@
-//! Keeps the order of each key (ADR 27). A key has `chronos.share.key.concurrency` places, and members get only records that have a [`KeyPermit`].
+//! Keeps the order of each key (ADR 27). A key has `chronos.share.key.concurrency` permits, and members get only records that have a [`KeyPermit`].
 //!
 //! ```text
-//! new ──its key has a free place───────────────────────────────> placed ──finished, committed──> the place goes to the next record
+//! new ──its key has a free permit──────────────────────────────> granted ──finished, committed──> the permit goes to the next record
 //!  └──it has none──> read ahead ──a member finds no record──> parked   ^
-//!                        └───────────────────────────────────────┴──────┘ a place becomes free
+//!                        └───────────────────────────────────────┴──────┘ a permit becomes free
 //! ```
-//! Most blocked records get a place soon, and parking them would write a page. So they are first only listed as *read ahead*. Parking them
+//! Most blocked records get a permit soon, and parking them would write a page. So they are first only listed as *read ahead*. Parking them
 //! makes space to read the keys of later records. They are parked as due, but are not offered.
 
 use std::{mem::take, ops::Range};
@@ -92,7 +92,7 @@ impl Window {
         }
     }
 
-    /// Returns whether each record that could be delivered again has its place.
+    /// Returns whether each record that could be delivered again has its permit.
     pub(super) fn knows_keys(&self) -> bool {
         self.keys.unread.is_empty() && self.keys.since <= self.committed
     }
@@ -108,13 +108,13 @@ impl Window {
         true
     }
 
-    /// Gives the places that a commit frees to the next records.
+    /// Gives the permits that a commit frees to the next records.
     pub(super) fn pass_places(&mut self, committed: u64) {
-        let placed = self.keys.on_commit(committed);
-        let is_placed = |offset: &mut i64| placed.binary_search(offset).is_ok();
-        let were_ahead: Vec<_> = self.ahead.extract_if(.., is_placed).collect();
+        let granted = self.keys.on_commit(committed);
+        let is_granted = |offset: &mut i64| granted.binary_search(offset).is_ok();
+        let were_ahead: Vec<_> = self.ahead.extract_if(.., is_granted).collect();
         self.begin(&were_ahead);
-        for offset in placed {
+        for offset in granted {
             let is_parked = were_ahead.binary_search(&offset).is_err();
             if is_parked {
                 self.unblock(offset);
@@ -148,7 +148,7 @@ impl Window {
             && batch.span.contains(&offset)
             && self.copy_of(offset).is_some() == is_copy
         {
-            if self.keys.place_of(offset) == KeyPermit::KeyUnknown {
+            if self.keys.permit_of(offset) == KeyPermit::KeyUnknown {
                 // A removed record has no key. The next fetch gives it up.
                 self.learn_key_of_begun(offset, batch.key_at(offset), rules);
             } else {
@@ -161,9 +161,9 @@ impl Window {
     /// Learns the key of a record that the window already has.
     fn learn_key_of_begun(&mut self, offset: i64, key: Option<KeyHash>, rules: &Rules) {
         self.keys.unread.remove(&offset);
-        let place = self.keys.add(offset, key);
-        if place == KeyPermit::Blocked {
-            let later = self.keys.placed_behind(offset);
+        let permit = self.keys.add(offset, key);
+        if permit == KeyPermit::Blocked {
+            let later = self.keys.granted_behind(offset);
             if let Some(waiting) = later.filter(|at| !self.is_acquired(*at)).max() {
                 self.give_way(waiting, rules);
             }
@@ -175,7 +175,7 @@ impl Window {
         (self.runs.get(offset)).is_some_and(|record| matches!(record.lock, Lock::Acquired { .. }))
     }
 
-    /// Lets a record that does not run give its place to an earlier one of its key. Only a redriven record can be earlier.
+    /// Lets a record that does not run give its permit to an earlier one of its key. Only a redriven record can be earlier.
     pub(super) fn give_way(&mut self, offset: i64, rules: &Rules) {
         let earlier = self.keys.pass_to_earlier(offset);
         if let Some(earlier) = earlier {
@@ -184,7 +184,7 @@ impl Window {
         }
     }
 
-    /// Offers a record that has a place, and parks a free one that has none.
+    /// Offers a record that has a permit, and parks a free one that has none.
     fn follow_place(&mut self, offset: i64, rules: &Rules) {
         if !self.keys.blocks(offset) {
             self.unblock(offset);
@@ -197,7 +197,7 @@ impl Window {
 
     /// Begins the new records of a batch while there is space.
     fn begin_keyed(&mut self, batch: &BatchKeys, rules: &Rules) {
-        let mut placed = Vec::new();
+        let mut granted = Vec::new();
         let mut records = batch.starting_at(self.end).peekable();
         let parkable = rules
             .config
@@ -206,14 +206,14 @@ impl Window {
         let space = usize::try_from(self.space(rules)).unwrap_or(0);
         for RecordKey { offset, key } in records.by_ref().take(space.min(parkable)) {
             self.end = offset + 1;
-            let place = self.keys.add(offset, key);
-            if place == KeyPermit::Granted {
-                placed.push(offset);
+            let permit = self.keys.add(offset, key);
+            if permit == KeyPermit::Granted {
+                granted.push(offset);
             } else {
                 self.ahead.push(offset);
             }
         }
-        self.begin(&placed);
+        self.begin(&granted);
         if records.peek().is_none() {
             self.skip_to(batch.span.end);
         }

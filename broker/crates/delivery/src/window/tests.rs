@@ -362,7 +362,7 @@ fn a_redriven_record_goes_before_a_later_one_of_its_key_that_does_not_run() {
 }
 
 #[test]
-#[should_panic(expected = "record 1 is offered only with a place")]
+#[should_panic(expected = "record 1 is offered only with a permit")]
 fn the_invariants_notice_a_record_that_overtakes_its_key() {
     let mut window = at(0);
     window.set_key_limit(1);

@@ -950,7 +950,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: "warn", instance: "n1:9644", pull_job: "later" }
             exp_annotations:
-              summary: "the pull job later is more than a minute behind: cancels can come too late"
+              summary: "the pull job later is more than a minute behind: its records and cancels arrive late"
               description: "`chronosctl pull status` shows why. docs/troubleshooting.md#chronospulllags"
   # ChronosForwardWaits fires if a job has had a problem for five minutes.
   - interval: 1m

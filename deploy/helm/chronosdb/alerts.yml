@@ -324,7 +324,7 @@ groups:
         for: 2m
         labels: { severity: warn }
         annotations:
-          summary: "the pull job {{ $labels.pull_job }} is more than a minute behind: cancels can come too late"
+          summary: "the pull job {{ $labels.pull_job }} is more than a minute behind: its records and cancels arrive late"
           description: "`chronosctl pull status` shows why. docs/troubleshooting.md#chronospulllags"
       - alert: ChronosForwardWaits
         expr: chronos_forward_problems > 0

@@ -101,9 +101,10 @@ def oversized(field: Field, size: int, unit: str) -> bytes:
 
 
 def fields(trial: Trial) -> None:
-    """Exceeds each row of the field table in docs/limits.md, with each field of each method."""
-    table = re.findall(r"^\| (`.*`) \| ([\d,]+) (bytes|entries) \|$", (REPOSITORY / "docs/limits.md").read_text(), re.M)
-    assert table, "docs/limits.md has no table of fields"
+    """Exceeds each row of the field table in docs/reference/sizes.md, with each field of each method."""
+    page = (REPOSITORY / "docs/reference/sizes.md").read_text()
+    table = re.findall(r"^\| (`.*`) \| ([\d,]+) (bytes|entries) \|$", page, re.M)
+    assert table, "docs/reference/sizes.md has no table of fields"
     all_fields = list(request_fields())
     for names, number, unit in table:
         limit = int(number.replace(",", ""))

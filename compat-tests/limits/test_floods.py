@@ -1,4 +1,4 @@
-"""Exceeds each limit of docs/limits.md tenfold, without a login and as an ordinary user, on a node with 1 GiB and 1,024 open files.
+"""Exceeds each limit of docs/reference/sizes.md tenfold, without a login and as an ordinary user, on a node with 1 GiB and 1,024 open files.
 
 Each refusal must name its limit, the node must keep running, and the producer of another user must have no error. With `pytest -s`, it prints a Markdown table.
 Its time is the longest one from the start of a request or connection to its refusal. Its memory is the peak of resident memory during the row.

@@ -7,7 +7,7 @@ use bytes::{Buf, Bytes};
 use thiserror::Error;
 
 /// The largest size of a decompressed batch.
-pub(crate) const PLAIN_BYTES_MAX: usize = 128 << 20;
+pub const PLAIN_BYTES_MAX: usize = 128 << 20;
 /// The header that snappy-java and librdkafka write before the snappy blocks (xerial framing).
 const XERIAL_MAGIC: &[u8] = b"\x82SNAPPY\x00";
 const XERIAL_HEADER: &[u8; 16] = b"\x82SNAPPY\x00\x00\x00\x00\x01\x00\x00\x00\x01";

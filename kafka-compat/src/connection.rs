@@ -54,13 +54,13 @@ use crate::{
 /// The buffer has space for at least this many bytes before each read. An idle connection keeps no more.
 const READ_BYTES_MIN: usize = 4 * 1024;
 /// The most bytes that one read of a busy connection takes.
-const READ_BYTES_MAX: usize = 64 * 1024;
+pub const READ_BYTES_MAX: usize = 64 * 1024;
 /// Without memory of its user, the buffer grows by at most this much at a time for the rest of a large frame.
 const FRAME_STEP: usize = 1 << 20;
 /// After its last request, a connection has this long to send the remaining responses.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 /// The longest pause within a large request. Other requests wait for its memory, and its link may be dead.
-const FRAME_PAUSE_MAX: Duration = Duration::from_secs(10);
+pub const FRAME_PAUSE_MAX: Duration = Duration::from_secs(10);
 /// The frames of these requests count only until the service has them. Produce frees its frame before it waits for the
 /// disk. The members of a group wait for each other, so none may wait for the memory of another.
 const FREED_EARLY: [ApiKey; 3] = [ApiKey::Produce, ApiKey::JoinGroup, ApiKey::SyncGroup];

@@ -21,12 +21,12 @@ use crate::{
 };
 
 /// The memory that an array element of a request is counted as: its decoded form, and its part of the response.
-const ELEMENT_BYTES: usize = 512;
+pub const ELEMENT_BYTES: usize = 512;
 /// Checking and decoding a larger request can take long.
 const SLOW_BYTES: usize = 1 << 20;
 /// The reason for closing a connection that waits for memory. Its client may have gone, while its earlier requests keep memory.
 pub(crate) const NO_MEMORY: &str =
-    "a request has waited for memory for connections.max.idle.ms (docs/limits.md)";
+    "a request has waited for memory for connections.max.idle.ms (docs/reference/sizes.md)";
 
 /// Decodes a request and gives it to the service. If `must_wait` is set, the service gets it only after the earlier
 /// requests are handled. Returns `None` if the request has no response. After an error, the connection must be closed.
@@ -149,7 +149,7 @@ async fn reserve(
     let elements_max = budgets.decoded.max() / ELEMENT_BYTES;
     if elements > elements_max {
         return Err(format!(
-            "the request has more than {elements_max} elements; send smaller ones, or give the node more memory (docs/limits.md)"
+            "the request has more than {elements_max} elements; send smaller ones, or give the node more memory (docs/reference/sizes.md)"
         ));
     }
     let reserved = timeout(wait_max, budgets.decoded.reserve(elements * ELEMENT_BYTES)).await;

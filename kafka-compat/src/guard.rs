@@ -10,9 +10,9 @@ use thiserror::Error;
 use crate::schema::{self, Field, Kind};
 
 /// The most elements in all arrays of a request. Decoded, they take a few hundred megabytes at most.
-const ELEMENTS_MAX: usize = 1_000_000;
+pub const ELEMENTS_MAX: usize = 1_000_000;
 /// Requests with up to this many array elements are decoded at once. Others wait for memory first.
-pub(crate) const FEW_ELEMENTS: usize = 1000;
+pub const FEW_ELEMENTS: usize = 1000;
 /// The deepest allowed nesting of structs. Kafka uses five levels.
 const DEPTH_MAX: usize = 16;
 /// The longest string that Kafka reads, in both forms of messages.

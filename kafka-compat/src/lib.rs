@@ -50,3 +50,11 @@ mod throttle_time;
 mod walk;
 
 pub use kafka_protocol as protocol;
+
+pub use self::{
+    connection::{FRAME_PAUSE_MAX, READ_BYTES_MAX},
+    dispatch::ELEMENT_BYTES,
+    login::LOGIN_TIMEOUT,
+    memory::DERIVED_BYTES_MIN,
+    response_writer::LARGE_RESPONSE_BYTES,
+};

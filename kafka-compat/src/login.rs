@@ -32,7 +32,7 @@ use crate::{
 };
 
 /// How long a new connection may take for its login.
-const LOGIN_TIMEOUT: Duration = Duration::from_secs(30);
+pub const LOGIN_TIMEOUT: Duration = Duration::from_secs(30);
 /// The shortest time between two renewals.
 const RENEW_EVERY_MIN: Duration = Duration::from_secs(1);
 /// ApiVersions requests before the login. A client repeats the request if the node does not know its version.

@@ -3,7 +3,7 @@
 use common::MemoryBudget;
 
 /// The least memory for decoded requests, and for responses.
-const DERIVED_BYTES_MIN: usize = 32 << 20;
+pub const DERIVED_BYTES_MIN: usize = 32 << 20;
 
 /// The memory of a port or of a client, by its use. A request takes these in their order, so that requests never wait for each other in a circle.
 #[derive(Clone, Debug)]

@@ -22,10 +22,7 @@ pub use common::{header_values::MILLIS_MIN, headers::*};
 use storage::record::{Header, HeaderRef, RecordError, RecordRef};
 
 pub use self::repeat::{ended_record, first_occurrence, with_state};
-pub use self::{
-    applied::applied_id,
-    set_aside::{RENAMED, SET_ASIDE_DUE},
-};
+pub use self::{applied::applied_id, set_aside::RENAMED};
 use self::{
     names::Name,
     repeat::RepeatHeaders,

@@ -32,7 +32,7 @@ const RESPONSES_PER_WRITE_MAX: usize = 64;
 /// memory.
 const UNSENT_BYTES_MAX: usize = 64 * 1024;
 /// Larger responses take memory of the port until they are sent.
-const LARGE_RESPONSE_BYTES: usize = 256 * 1024;
+pub const LARGE_RESPONSE_BYTES: usize = 256 * 1024;
 /// How long an idle connection keeps its pipe or its buffer for the next response.
 const RESOURCES_IDLE_MAX: Duration = Duration::from_secs(1);
 /// Smaller buffers are copied, so that one write sends them with their neighbors.

@@ -6,10 +6,8 @@
 
 use std::{fs::File, io, os::fd::OwnedFd, sync::LazyLock};
 
-use rustix::{
-    pipe::{PipeFlags, SpliceFlags, fcntl_setpipe_size, pipe_with, splice},
-    process::{Resource, getrlimit},
-};
+use common::process_limits;
+use rustix::pipe::{PipeFlags, SpliceFlags, fcntl_setpipe_size, pipe_with, splice};
 use storage::log::FileSlice;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
@@ -64,11 +62,8 @@ impl Pipe {
 }
 
 /// Limits the pipes of all connections to a sixteenth of the open files. A response without a pipe is sent by `sendfile`.
-static PIPES: LazyLock<Semaphore> = LazyLock::new(|| {
-    let files = getrlimit(Resource::Nofile).current;
-    let files = files.and_then(|files| u32::try_from(files).ok());
-    Semaphore::new(files.unwrap_or(u32::MAX) as usize / 32)
-});
+static PIPES: LazyLock<Semaphore> =
+    LazyLock::new(|| Semaphore::new(process_limits::open_files() / 32));
 
 /// Opens a pipe with a capacity of one megabyte. Returns its read end and its write end.
 pub fn open() -> io::Result<(OwnedFd, OwnedFd)> {

@@ -140,7 +140,7 @@ impl Slots {
             all, without_login, ..
         } = self.limits;
         format!(
-            "the port takes {all} connections, and {} without a login; close some, or give the node more open files and memory (docs/limits.md)",
+            "the port takes {all} connections, and {} without a login; close some, or give the node more open files and memory (docs/reference/sizes.md)",
             without_login.min(all)
         )
     }

@@ -30,7 +30,7 @@ pub use self::{
 use crate::{
     message_ids::{MessageId, MessageIdHash},
     record_headers::{
-        CANCEL, Cancelled, ChronosHeaders, HeaderRefused, MESSAGE_ID, SCHEDULE_KEY, SET_ASIDE_DUE,
+        CANCEL, Cancelled, ChronosHeaders, HeaderRefused, MESSAGE_ID, SCHEDULE_KEY,
         set_aside_headers,
     },
     records::{MessageIds, RecordRules, Refusal},
@@ -390,7 +390,11 @@ impl<'a> Split<'a> {
             put_nullable_header(&mut self.headers, name, value.as_deref());
         }
         self.held.set_aside.get_or_insert(why);
-        self.hold(record, Some(headers.len()), (SET_ASIDE_DUE, None, false))?;
+        self.hold(
+            record,
+            Some(headers.len()),
+            (DueTime::SET_ASIDE, None, false),
+        )?;
         Ok(Effect::SetAside)
     }
 

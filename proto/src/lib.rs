@@ -63,9 +63,6 @@ pub const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descrip
 /// The header with which a tool for people names itself. All its changes are audited.
 pub const TOOL_HEADER: &str = "chronos-tool";
 
-/// The delivery time of records that are set aside: the start of the year 9999.
-pub const SET_ASIDE_DUE_MS: i64 = 253_370_764_800_000;
-
 #[cfg(test)]
 mod tests {
     use super::admin::v1::{RecordPosition, RedriveRecordsRequest};

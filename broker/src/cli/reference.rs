@@ -1,6 +1,7 @@
-//! Implements `chronosdb docs FOLDER`: writes the reference pages of settings, metrics and file formats from the code.
+//! Implements `chronosdb docs FOLDER`: writes the reference pages of settings, metrics, file formats and sizes from the code.
 
 mod formats;
+mod sizes;
 
 use std::{fmt::Write, fs, path::Path};
 
@@ -19,6 +20,7 @@ pub fn write(folder: &Path) -> anyhow::Result<()> {
         ("topic-settings.md", topic_settings()),
         ("metrics.md", metrics()?),
         ("formats.md", formats::page()?),
+        ("sizes.md", sizes::page()?),
     ] {
         let path = folder.join(name);
         fs::write(&path, text).with_context(|| format!("writing {}", path.display()))?;

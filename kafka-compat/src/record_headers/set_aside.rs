@@ -1,7 +1,7 @@
 //! Makes the headers of a record that is set aside: it has an invalid header, and is held until an operator decides about it.
 
 use bytes::Bytes;
-use common::{header_aliases::Alias, units::DueTime};
+use common::header_aliases::Alias;
 use storage::record::{Header, RecordError, RecordRef};
 
 use super::{
@@ -9,8 +9,6 @@ use super::{
     names::{self, Name},
 };
 
-/// The due time of a record that is set aside: the start of the year 9999.
-pub const SET_ASIDE_DUE: DueTime = DueTime(253_370_764_800_000);
 /// The text before the names of its commands. They act neither here nor in a copy of the delivered record.
 pub const RENAMED: &[u8] = b"set-aside.";
 

@@ -493,7 +493,7 @@ fn a_record_with_an_invalid_header_is_refused_or_set_aside() {
         let frame = hold_frame(&checked);
         assert_eq!(
             (frame.entries.len(), frame.entries[0].due),
-            (1, SET_ASIDE_DUE)
+            (1, DueTime::SET_ASIDE)
         );
         let held = frame.record(0).unwrap();
         assert_eq!(value_of(&held, SET_ASIDE), Some(refused.message));

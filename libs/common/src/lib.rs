@@ -9,6 +9,7 @@ pub mod headers;
 mod memory;
 pub mod parallel;
 pub mod partitioner;
+pub mod process_limits;
 mod rate_limit;
 pub mod record_defaults;
 mod retry;

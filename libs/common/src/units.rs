@@ -96,6 +96,11 @@ number! {
     DueTime(i64)
 }
 
+impl DueTime {
+    /// The due time of a record that is set aside: the start of the year 9999.
+    pub const SET_ASIDE: Self = Self(253_370_764_800_000);
+}
+
 impl Offset {
     /// Returns this offset plus `count`.
     #[must_use]

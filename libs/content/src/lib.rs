@@ -7,7 +7,7 @@ mod registry;
 mod shown_json;
 
 pub use self::{
-    matcher::Matcher,
-    registry::{Decoded, Part, Registry, has_schema_id},
+    matcher::{JSON_BYTES_MAX, Matcher},
+    registry::{Decoded, ENCODED_BYTES_MAX, Part, Registry, SCHEMAS_MAX, has_schema_id},
     shown_json::readable,
 };

@@ -9,7 +9,7 @@ use serde_json::value::RawValue;
 use crate::{Part, Registry, shown_json::Fragment};
 
 /// Larger JSON is not parsed: its tree takes many times its size.
-const JSON_BYTES_MAX: usize = 2 << 20;
+pub const JSON_BYTES_MAX: usize = 2 << 20;
 /// The deepest nesting of JSON that is searched.
 const DEPTH_MAX: usize = 128;
 /// Headers with times and offsets that lists do not show. Their digits would match an order number by chance.

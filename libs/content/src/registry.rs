@@ -22,11 +22,12 @@ const RETRY_AFTER: Duration = Duration::from_secs(10);
 /// With so many remembered failures of ordinary bytes, or of keys that may be numbers, no request is made for that kind.
 /// Other binary data can look like endless schema ids.
 const FAILURES_MAX: usize = 20;
-const SCHEMAS_MAX: usize = 1_000;
+/// The most schemas that are cached.
+pub const SCHEMAS_MAX: usize = 1_000;
 const REFERENCES_MAX: usize = 50;
 const SCHEMA_BYTES_MAX: u64 = 1 << 20;
 /// The largest Avro or Protobuf that is decoded.
-const ENCODED_BYTES_MAX: usize = 256 << 10;
+pub const ENCODED_BYTES_MAX: usize = 256 << 10;
 
 #[derive(Debug)]
 enum Schema {

@@ -212,6 +212,11 @@ pub fn bytes(bytes: &[u8]) {
     written(out.write_all(bytes).and_then(|()| out.flush()));
 }
 
+/// Replaces the current line of a terminal on standard output. The caller ends the last line with [`bytes`].
+pub fn replace_line(text: &str) {
+    bytes(format!("\r\x1b[K{}", escape::line(text)).as_bytes());
+}
+
 /// Writes a line to standard error. A closed standard error is ignored.
 pub fn warn(text: &str) {
     let _ = writeln!(io::stderr().lock(), "{}", escape::lines(text));

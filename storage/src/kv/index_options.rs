@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
+use common::process_limits;
 use rocksdb::{BlockBasedOptions, DataBlockIndexType, Options};
-use rustix::process::{Resource, getrlimit};
 
 use crate::disk::DiskSpace;
 
@@ -76,8 +76,7 @@ impl IndexOptions {
 
 /// Returns a sixteenth of the process's open files. A lookup in a table that is not open reads its whole filter and index.
 fn open_files() -> i32 {
-    let files = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
-    i32::try_from(files / 16)
+    i32::try_from(process_limits::open_files() / 16)
         .unwrap_or(i32::MAX)
         .clamp(OPEN_FILES_MIN, OPEN_FILES_MAX)
 }

@@ -69,7 +69,7 @@ pub(super) async fn follow(
             format!("{total} partitions of the cluster are moving")
         };
         if replaces_line {
-            output::bytes(format!("\r\x1b[K{}", output::escape::line(&text)).as_bytes());
+            output::replace_line(&text);
         } else if text != last {
             output::note(format, &text);
         }

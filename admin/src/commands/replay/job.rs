@@ -63,7 +63,7 @@ pub struct StartArgs {
     /// Speed relative to the records' timestamps: 1 is real time, 2 is twice as fast [default: no limit]
     #[arg(long, value_name = "TIMES")]
     speed: Option<f64>,
-    /// Hold the records for later delivery: a record with the timestamp --from is due at this time, later ones as much later as their timestamps say
+    /// Hold the records: a record with the timestamp --from is due at this time, and the other records follow at the distances of their timestamps
     #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
     deliver_from: Option<When>,
     /// With --deliver-from: speed relative to the records' timestamps
@@ -284,20 +284,20 @@ async fn watch(
 ) -> Result<JobOutput, tonic::Status> {
     let request = pb::WatchReplayJobRequest { job_id };
     let mut answers = client.watch_replay_job(request).await?.into_inner();
-    let changes = format.is_for_people() && stdout().is_terminal();
+    let replaces_line = format.is_for_people() && stdout().is_terminal();
     let mut last = None;
     while let Some(answer) = answers.message().await? {
         let job = answer.job.unwrap_or_default();
         let reported = row(&job);
         let text = line(&reported, job.progress);
-        if changes {
-            output::bytes(format!("\r\x1b[K{}", output::escape::line(&text)).as_bytes());
+        if replaces_line {
+            output::replace_line(&text);
         } else if let Err(error) = output::row(format, &reported, &text) {
             return Err(tonic::Status::internal(error.to_string()));
         }
         last = Some(job);
     }
-    if changes {
+    if replaces_line {
         output::bytes(b"\n");
     }
     Ok(last.into())

@@ -5,6 +5,7 @@ use admin_client::{
     time::{When, timestamp},
 };
 use clap::Args;
+use common::units::DueTime;
 use proto::admin::v1 as pb;
 
 /// The options that choose held records.
@@ -13,7 +14,7 @@ pub struct Filter {
     /// The topic
     #[arg(short, long)]
     pub(super) topic: String,
-    /// A partition; may be given several times. With ids, one is required if the topic has several partitions
+    /// A partition; may be given several times. Schedule ids need exactly one partition, unless the topic has only one
     #[arg(short, long)]
     pub(super) partition: Vec<i32>,
     /// Records due at or after this time: epoch milliseconds, RFC 3339, or +1h from now
@@ -28,7 +29,7 @@ pub struct Filter {
     /// Records with this header
     #[arg(short = 'H', long, value_name = "NAME=VALUE", value_parser = key_value)]
     header: Option<(String, String)>,
-    /// Only recurring schedules; without this option, a filter cancels only one-time records
+    /// Only schedules; without this option, a cancel by filter leaves schedules alone
     #[arg(long)]
     pub(super) recurring: bool,
     /// Only records that are set aside, because they have an invalid header
@@ -55,7 +56,7 @@ impl Filter {
             deliver_after: self
                 .after
                 .map(at)
-                .or(self.set_aside.then(|| timestamp(proto::SET_ASIDE_DUE_MS))),
+                .or(self.set_aside.then(|| timestamp(DueTime::SET_ASIDE.0))),
             deliver_before: self.before.map(at),
             key: self.key.map(Into::into),
             header: self.header.map(|(key, value)| pb::Header {

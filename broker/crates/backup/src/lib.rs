@@ -25,7 +25,7 @@ mod upload;
 pub use backups::Backups;
 pub use bucket::{Bucket, OnOutage};
 pub use catalog::{Catalog, Choice};
-pub use controller::Status;
+pub use controller::{FULL_COPIES_MAX, FULL_COPY_MS_MAX, Status};
 pub use format::GenerationName;
 pub use generation::Generation;
 pub use restore::{Damage, Plan, Purpose, Restored};

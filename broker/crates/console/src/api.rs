@@ -4,12 +4,13 @@ use std::convert::Infallible;
 
 use axum::http::{HeaderValue, Request, Response};
 use proto::admin::v1::{
-    cluster_service_client::ClusterServiceClient, forward_service_client::ForwardServiceClient,
-    group_service_client::GroupServiceClient, maintenance_service_client::MaintenanceServiceClient,
+    StreamReplayRequest, StreamReplayResponse, cluster_service_client::ClusterServiceClient,
+    forward_service_client::ForwardServiceClient, group_service_client::GroupServiceClient,
+    maintenance_service_client::MaintenanceServiceClient,
     replay_service_client::ReplayServiceClient, schedule_service_client::ScheduleServiceClient,
     topic_service_client::TopicServiceClient,
 };
-use tonic::body::Body;
+use tonic::{Status, Streaming, body::Body};
 use tower::{ServiceExt, util::BoxCloneSyncService};
 
 /// Takes gRPC calls to the services of the node.
@@ -84,4 +85,12 @@ impl Api {
         schedule: ScheduleServiceClient,
         topics: TopicServiceClient
     );
+
+    /// Starts a replay, and returns its responses.
+    pub(crate) async fn stream_replay(
+        &self,
+        request: StreamReplayRequest,
+    ) -> Result<Streaming<StreamReplayResponse>, Status> {
+        Ok(self.replay().stream_replay(request).await?.into_inner())
+    }
 }

@@ -257,12 +257,7 @@ impl Search {
         request: pb::StreamReplayRequest,
     ) -> Result<BTreeMap<i32, VecDeque<Row>>> {
         let mut found = BTreeMap::new();
-        let mut responses = visit
-            .api
-            .replay()
-            .stream_replay(request)
-            .await?
-            .into_inner();
+        let mut responses = visit.api.stream_replay(request).await?;
         while let Some(response) = responses.message().await? {
             let (records, problem) =
                 decoding::matching(visit, visit.matcher()?, response.records).await?;
@@ -390,7 +385,7 @@ pub(crate) async fn first_record(
         limit: 1,
         ..request(topic, &[(partition, offsets)].into(), None)
     };
-    let mut responses = api.replay().stream_replay(request).await?.into_inner();
+    let mut responses = api.stream_replay(request).await?;
     while let Some(mut response) = responses.message().await? {
         if let Some(record) = response.records.pop() {
             return Ok(Some(record));

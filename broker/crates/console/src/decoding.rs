@@ -10,7 +10,7 @@ use proto::admin::v1 as pb;
 use crate::{Error, Result, Visit};
 
 /// The most bytes of a key or a value in a list.
-pub(crate) const PREVIEW_BYTES: usize = 96;
+pub const PREVIEW_BYTES: usize = 96;
 
 /// A stored or a held record.
 pub(crate) trait Content: Send + 'static {

@@ -5,6 +5,8 @@ use std::time::Duration;
 use axum::http::StatusCode;
 use tonic::{Code, Status};
 
+use crate::view::numbers::counted;
+
 pub(crate) type Result<T, E = Error> = std::result::Result<T, E>;
 
 /// The longest message. A message can quote what a user has typed.
@@ -36,14 +38,11 @@ impl Error {
     /// Returns the error of an action that has already changed so many things.
     pub(crate) fn after(number: usize, noun: &str, status: Status) -> Self {
         let error = Self::from(status);
-        match number {
-            0 => error,
-            1 => Self::new(error.status, format!("after 1 {noun}: {}", error.message)),
-            _ => Self::new(
-                error.status,
-                format!("after {number} {noun}s: {}", error.message),
-            ),
+        if number == 0 {
+            return error;
         }
+        let done = counted(number, noun);
+        Self::new(error.status, format!("after {done}: {}", error.message))
     }
 
     pub(crate) fn timed_out(after: Duration) -> Self {

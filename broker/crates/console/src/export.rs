@@ -15,7 +15,8 @@ use crate::{
     times::utc,
 };
 
-const BYTES_MAX: usize = 16 << 20;
+/// The largest export.
+pub const BYTES_MAX: usize = 16 << 20;
 const CONTENT_COLUMNS: [&str; 6] = [
     "key",
     "value",
@@ -150,12 +151,8 @@ async fn stored(visit: &Visit, is_csv: bool) -> Result<File> {
     if offsets.is_empty() {
         return Ok(file);
     }
-    let mut responses = visit
-        .api
-        .replay()
-        .stream_replay(browse::request(&topic, &offsets, visit.replay_filter()))
-        .await?
-        .into_inner();
+    let request = browse::request(&topic, &offsets, visit.replay_filter());
+    let mut responses = visit.api.stream_replay(request).await?;
     while let Some(response) = responses.message().await? {
         let (records, problem) =
             decoding::matching(visit, visit.matcher()?, response.records).await?;

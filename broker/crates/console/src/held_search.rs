@@ -2,6 +2,7 @@
 
 use std::collections::HashSet;
 
+use common::units::DueTime;
 use proto::{
     admin::v1 as pb,
     time::{millis, timestamp},
@@ -34,7 +35,7 @@ pub(crate) fn filter(visit: &Visit) -> Result<pb::ScheduleFilter> {
         topic: params.word("topic"),
         deliver_after: params
             .has("set-aside")
-            .then_some(proto::SET_ASIDE_DUE_MS)
+            .then_some(DueTime::SET_ASIDE.0)
             .or(from)
             .map(timestamp),
         deliver_before: to.map(timestamp),

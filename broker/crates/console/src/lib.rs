@@ -46,6 +46,18 @@ use futures::future::BoxFuture;
 use proto::admin::v1 as pb;
 use tokio::{sync::Semaphore, time::timeout};
 
+pub use self::{
+    actions::{CANCELS_MAX, EDITED_BYTES_MAX, LETTERS_MAX, MOVES_MAX},
+    api::Channel,
+    decoding::PREVIEW_BYTES,
+    export::BYTES_MAX as EXPORT_BYTES_MAX,
+    options::{Login, Options},
+    pages::{
+        HISTORY_EVENTS_MAX, HISTORY_TIMEOUT, records::PARTITIONS_MAX as BROWSED_PARTITIONS_MAX,
+    },
+    permissions::Permissions,
+    view::{payload::VALUE_BYTES_MAX, sorted::ROWS_MAX as SORTED_ROWS_MAX},
+};
 use self::{
     api::Api,
     error::{Error, Result},
@@ -56,11 +68,6 @@ use self::{
     unsent::Unsent,
     view::layout::{self, Page, Section},
     visit::Visit,
-};
-pub use self::{
-    api::Channel,
-    options::{Login, Options},
-    permissions::Permissions,
 };
 
 /// The most pages that are made at the same time. Others wait.

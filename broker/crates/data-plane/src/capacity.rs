@@ -1,9 +1,9 @@
-//! Divides the open files and the memory of the process between partitions and clients. `docs/limits.md` states the shares.
+//! Divides the open files and the memory of the process between partitions and clients. `docs/reference/sizes.md` states the shares.
 
 use std::{fs, path::Path};
 
+use common::process_limits;
 use kafka_compat::slots::SlotLimits;
-use rustix::process::{Resource, getrlimit};
 
 /// The memory of the node for each connection that has not logged in. Such a connection takes up to 1 MiB.
 const MEMORY_PER_CONNECTION: usize = 4 << 20;
@@ -21,31 +21,19 @@ pub struct Capacity {
     pub memory: usize,
 }
 
-fn limit(resource: Resource) -> usize {
-    let limit = getrlimit(resource).current;
-    limit
-        .and_then(|limit| limit.try_into().ok())
-        .unwrap_or(usize::MAX)
-}
-
-/// Returns the most open files of the process.
-pub fn files() -> usize {
-    limit(Resource::Nofile)
-}
-
 /// Returns the most connections to other nodes for replay streams.
 pub fn replay_connections() -> usize {
-    (files() / 16).clamp(CONNECTIONS_MIN, 1 << 16)
+    (process_limits::open_files() / 16).clamp(CONNECTIONS_MIN, 1 << 16)
 }
 
 /// Returns the most open files of timers. A partition has up to 77, so they are opened when they are used.
 pub fn timer_files() -> usize {
-    files() / 16
+    process_limits::open_files() / 16
 }
 
 /// Returns the most threads that may wait for a disk or a lock. Clients that use the same partition or group start one each.
 pub fn blocking_threads() -> usize {
-    (limit(Resource::Data) / DATA_PER_THREAD).clamp(32, 512)
+    (process_limits::data_bytes() / DATA_PER_THREAD).clamp(32, 512)
 }
 
 /// Returns the first number in a file of the kernel.
@@ -82,11 +70,11 @@ impl Capacity {
             group_memory(Path::new("/sys/fs/cgroup"), &groups),
         ];
         Self {
-            files: files(),
+            files: process_limits::open_files(),
             memory: limits
                 .into_iter()
                 .flatten()
-                .fold(limit(Resource::Data), usize::min),
+                .fold(process_limits::data_bytes(), usize::min),
         }
     }
 

@@ -28,7 +28,7 @@ use super::data::{Body, Data, SocketState};
 /// The path of the method that the generated service does not serve, because its responses are encoded here.
 pub(super) const STREAM_REPLAY: &str = "/chronos.admin.v1.ReplayService/StreamReplay";
 /// The largest request.
-pub(super) const REQUEST_BYTES_MAX: usize = 4 << 20;
+pub const REQUEST_BYTES_MAX: usize = 4 << 20;
 /// Length of the head of a message: a 0, because the message is not compressed, and its length in four bytes. Source: gRPC over HTTP2.
 pub(super) const HEAD_LEN: usize = 5;
 

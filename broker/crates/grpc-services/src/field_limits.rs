@@ -18,8 +18,8 @@ use tonic::Status;
 
 use super::errors::invalid;
 
-/// The most bytes of a text, or of each entry of a list, by the name of the field. `docs/limits.md` has this table.
-const BYTES_MAX: [(usize, &[&str]); 4] = [
+/// The most bytes of a text, or of each entry of a list, by the name of the field. `make docs` writes this table to `docs/reference/sizes.md`.
+pub const BYTES_MAX: [(usize, &[&str]); 4] = [
     (
         1_024,
         &[
@@ -74,8 +74,8 @@ const BYTES_MAX: [(usize, &[&str]); 4] = [
     (4_000_000, &["resume_token"]),
 ];
 
-/// The most entries of a list, by the name of the field. `docs/limits.md` has this table.
-const ENTRIES_MAX: [(usize, &[&str]); 2] = [
+/// The most entries of a list, by the name of the field. `make docs` writes this table to `docs/reference/sizes.md`.
+pub const ENTRIES_MAX: [(usize, &[&str]); 2] = [
     (
         1_000,
         &[
@@ -243,17 +243,6 @@ mod tests {
                 } else if matches!(field.r#type(), Type::String | Type::Bytes | Type::Message) {
                     assert!(limit(&BYTES_MAX, name) > 0, "{message}.{name}");
                 }
-            }
-        }
-    }
-
-    #[test]
-    fn the_manual_has_each_limit() {
-        let page = include_str!("../../../../docs/limits.md").replace(',', "");
-        for (table, unit) in [(&BYTES_MAX[..], "bytes"), (&ENTRIES_MAX[..], "entries")] {
-            for (limit, fields) in table {
-                let row = format!("| `{}` | {limit} {unit} |", fields.join("` `"));
-                assert!(page.contains(&row), "{row}");
             }
         }
     }

@@ -75,17 +75,24 @@ use tonic_health::server::HealthReporter;
 
 use self::{
     blocking_pool::run_blocking,
-    encoded::REQUEST_BYTES_MAX,
     measured::Measure,
     routing::Nodes,
     server::{Calls, Connections},
 };
-pub use self::{local::LocalApi, starting::report_start};
+pub use self::{
+    encoded::REQUEST_BYTES_MAX,
+    field_limits::{BYTES_MAX as FIELD_BYTES_MAX, ENTRIES_MAX as FIELD_ENTRIES_MAX},
+    local::LocalApi,
+    replay::job_calls::{FILTER_AND_HEADERS_BYTES_MAX, HEADERS_MAX, JOBS_PER_USER_MAX},
+    routing::RECEIVE_TIMEOUT,
+    server::STREAMS_MAX,
+    starting::report_start,
+};
 
 /// The largest response.
-const RESPONSE_BYTES_MAX: usize = 16 << 20;
+pub const RESPONSE_BYTES_MAX: usize = 16 << 20;
 /// The largest request for health or reflection. It has only a name.
-const NAME_REQUEST_BYTES_MAX: usize = 1024;
+pub const NAME_REQUEST_BYTES_MAX: usize = 1024;
 /// How long running calls can take when the node stops.
 const DRAIN_FOR: Duration = Duration::from_secs(2);
 

@@ -45,7 +45,7 @@ use super::{
 const KEEPALIVE_EVERY: Duration = Duration::from_mins(1);
 const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(20);
 /// The largest number of calls of a connection. All are handled at once: the unread requests of waiting calls would fill the window of the connection.
-const STREAMS_MAX: u32 = 256;
+pub const STREAMS_MAX: u32 = 256;
 /// The largest number of streams of a connection of another node.
 const NODE_STREAMS_MAX: u32 = 64 * 1024;
 

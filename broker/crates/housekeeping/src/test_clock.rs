@@ -17,9 +17,9 @@ use tokio::{task::spawn_blocking, time::timeout};
 use crate::retention;
 
 /// The most occurrences of schedules in one step. Each takes a fraction of a millisecond.
-const OCCURRENCES_MAX: usize = 100_000;
+pub const OCCURRENCES_MAX: usize = 100_000;
 /// The furthest that the clock can be ahead of the machine's.
-const AHEAD_YEARS_MAX: i64 = 1_000;
+pub const AHEAD_YEARS_MAX: i64 = 1_000;
 const YEAR_MS: i64 = 365 * 86_400_000;
 /// How long the records of one due time may take.
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(30);

@@ -49,7 +49,7 @@ const SHARE_STATE_CONFIGS: [(&str, &str); 4] = [
 ];
 
 /// The most partitions that a topic may have on this node: each partition needs open files and memory.
-pub(super) const PARTITIONS_MAX: i32 = 10_000;
+pub const PARTITIONS_MAX: i32 = 10_000;
 
 /// The topics that one request creates. Each is checked against the metadata, and against the earlier ones.
 pub(super) struct NewTopics<'a> {
@@ -269,7 +269,7 @@ pub(super) fn check_files(
     count: i32,
 ) -> Result<ReservedPartitions, Refused> {
     let count = usize::try_from(count).unwrap_or(0);
-    let files = data_plane::capacity::files();
+    let files = common::process_limits::open_files();
     let image = || broker.metadata.image();
     let reserved = broker
         .partition_limit

@@ -30,9 +30,9 @@ pub(super) const CLIENT_METRICS: i8 = 16;
 pub(super) const GROUP: i8 = 32;
 
 /// The most bytes of the settings of one topic, broker, group or subscription. Each node keeps them in its memory.
-const SETTINGS_BYTES_MAX: usize = 64 << 10;
+pub const SETTINGS_BYTES_MAX: usize = 64 << 10;
 /// The most bytes of the names and settings of all groups, and of all subscriptions. They need not exist, so nothing else limits their number.
-const ALL_SETTINGS_BYTES_MAX: usize = 4 << 20;
+pub const ALL_SETTINGS_BYTES_MAX: usize = 4 << 20;
 
 fn size(settings: &BTreeMap<String, String>) -> usize {
     settings

@@ -66,7 +66,7 @@ pub(super) fn timed_out() -> Refused {
 pub(super) fn too_many_partitions(
     TooManyPartitions { existing, added }: TooManyPartitions,
 ) -> Refused {
-    let files = data_plane::capacity::files();
+    let files = common::process_limits::open_files();
     let why = format!(
         "This broker has {existing} partitions; with {added} more they would need over half of the {files} files that it may open. That number includes other topics that are being created."
     );

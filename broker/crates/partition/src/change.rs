@@ -21,7 +21,7 @@ use crate::{
 };
 
 /// The most records of a partition that may be rescheduled: their due times are kept in memory, 48 bytes each.
-const MOVED_MAX: usize = 1_000_000;
+pub const MOVED_MAX: usize = 1_000_000;
 /// The most records that are changed under one lock of the held records, since producers wait for it.
 const RECORDS_PER_LOCK: usize = 1_000;
 /// How long a client waits for the commit of a change. A leader that is cut off does not learn that it was replaced.

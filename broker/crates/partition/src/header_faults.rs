@@ -3,7 +3,6 @@
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use common::units::{DueTime, ScheduleId};
-use kafka_compat::record_headers::SET_ASIDE_DUE;
 use scheduler::TimerKey;
 
 use crate::Partition;
@@ -54,13 +53,13 @@ impl Partition {
             return 0;
         }
         let from = TimerKey {
-            due: SET_ASIDE_DUE,
+            due: DueTime::SET_ASIDE,
             id: ScheduleId(0),
         };
         let mut count = 0;
         let searched = self
             .held
-            .for_each(from, DueTime(SET_ASIDE_DUE.0 + 1), &mut |_| {
+            .for_each(from, DueTime(DueTime::SET_ASIDE.0 + 1), &mut |_| {
                 count += 1;
                 count < SET_ASIDE_MAX
             });

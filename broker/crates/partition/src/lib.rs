@@ -53,8 +53,10 @@ pub mod undo;
 mod workers;
 
 pub use self::by_time::{SearchError, TimedOffset};
+pub use change::MOVED_MAX;
 pub use change_by_key::KeyChange;
 pub use confirmations::Confirmation;
+pub use held::batch_changes::COMMANDS_MAX;
 pub use huge_pages::disable_huge_pages;
 pub use inbox_wait::InboxWait;
 pub use leadership::AppendedUnit;

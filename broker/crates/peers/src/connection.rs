@@ -27,7 +27,7 @@ const QUEUE_LEN: usize = 1024;
 
 /// The bytes of partial responses that may wait behind earlier ones of their calls. A call whose response exceeds them fails, so that the
 /// connection is still read. A caller that keeps up needs none of them.
-const RECEIVED_BYTES_MAX: usize = 64 << 20;
+pub const RECEIVED_BYTES_MAX: usize = 64 << 20;
 
 const TOO_SLOW: &str = "responses arrive faster than this node takes them in";
 

@@ -21,11 +21,15 @@ mod peer;
 mod resolver;
 mod transport;
 
+pub use connection::RECEIVED_BYTES_MAX;
 pub use handshake::{
     ClusterName, Identity, OUTDATED_MESSAGE, Restore, different_data, outdated_node,
 };
 pub use levels::Levels;
-pub use listener::{Caller, Handler, Responder, serve};
+pub use listener::{
+    Caller, Handler, QUEUED_LARGE_BYTES_MAX, QUEUED_SMALL_BYTES_MAX, Responder, SMALL_BYTES_MAX,
+    serve,
+};
 pub use message::{Kind, Payload, json, split_head, with_head};
 pub use moved::MovedNodes;
 pub use peer::{CallError, Peer, Peers, Purpose, Responses};

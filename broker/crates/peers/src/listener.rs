@@ -29,11 +29,11 @@ const HANDSHAKES_MAX: usize = 64;
 /// Responses that wait to be written.
 const QUEUE_LEN: usize = 1024;
 /// A response of up to this size counts as small.
-const SMALL_BYTES_MAX: usize = 16 << 10;
+pub const SMALL_BYTES_MAX: usize = 16 << 10;
 /// The bytes of small responses that wait to be written. On a slow link, all later responses wait behind them.
-const QUEUED_SMALL_BYTES_MAX: usize = 256 << 10;
+pub const QUEUED_SMALL_BYTES_MAX: usize = 256 << 10;
 /// The bytes of large responses that wait to be written.
-const QUEUED_LARGE_BYTES_MAX: usize = 1 << 20;
+pub const QUEUED_LARGE_BYTES_MAX: usize = 1 << 20;
 
 /// The node that calls.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

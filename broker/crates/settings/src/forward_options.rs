@@ -9,7 +9,8 @@ use security::{
 };
 use serde::{Deserialize, Serialize};
 
-const LIST_MAX: usize = 100;
+/// The most topics of a job, and the most settings of its client.
+pub const LIST_MAX: usize = 100;
 const NAME_LEN_MAX: usize = 249;
 const VALUE_LEN_MAX: usize = 4_096;
 /// Settings that run a command, load a library, or ask the metadata service of a cloud. Clients of the node must not be able to do that.

@@ -61,7 +61,7 @@ pub use consumer_groups::{Assignor, Assignors, ConsumerConfig, Migration};
 pub use earlier::earlier_value;
 pub use entry::{ConfigEntry, Synonym, source};
 pub use forward::ForwardConfig;
-pub use forward_options::{ForwardOptions, InvalidOption, PullOptions};
+pub use forward_options::{ForwardOptions, InvalidOption, LIST_MAX, PullOptions};
 pub use groups::GroupConfig;
 pub use keys::{CODECS, Key, find_key, keys};
 pub use kind::{Kind, list_items};

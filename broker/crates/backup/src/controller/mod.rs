@@ -22,10 +22,10 @@ const GROWTH_MAX: u64 = 4;
 /// Smaller logs count as this large.
 const LOG_BYTES_MIN: u64 = 256 << 20;
 /// Operators can ask for so many full copies a day, and damage can cause as many. The bucket keeps each for the whole retention.
-const FULL_COPIES_MAX: usize = 10;
+pub const FULL_COPIES_MAX: usize = 10;
 const DAY_MS: i64 = 24 * 3_600_000;
 /// A full copy that takes longer is late.
-const FULL_COPY_MS_MAX: i64 = 2 * DAY_MS;
+pub const FULL_COPY_MS_MAX: i64 = 2 * DAY_MS;
 
 /// The state of the backup.
 #[derive(Clone, Debug, Default)]

@@ -26,3 +26,5 @@ mod throttle;
 pub(crate) use encoding::Encoding;
 pub use manager::ReplicaManager;
 pub use messages::{LeaderEpochOf, ReplicaBehind};
+pub use open_fetch::WINDOW_PUSHES_MAX;
+pub use response_size::{CATCH_UP_BYTES_MAX, FETCH_BYTES, PUSH_WINDOW_BYTES};

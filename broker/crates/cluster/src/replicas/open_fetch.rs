@@ -21,7 +21,7 @@ use super::{
 };
 
 /// The most pushes in a window. A replica writes each of them alone, so a slow one catches up sooner with one large response to its next fetch.
-const WINDOW_PUSHES_MAX: usize = 64;
+pub const WINDOW_PUSHES_MAX: usize = 64;
 /// Pushes end after a pause of this length. Only the next fetch tells the leader that an idle replica still has everything.
 const PUSH_WAIT: Duration = Duration::from_secs(1);
 /// A follower that is further behind may need the disk, and other tasks must not wait with it.

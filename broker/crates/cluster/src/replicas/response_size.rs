@@ -8,11 +8,11 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// The most bytes of an ordinary response, except for a larger unit.
-pub(super) const FETCH_BYTES: usize = 1 << 20;
+pub const FETCH_BYTES: usize = 1 << 20;
 /// A replica that has not acked this many pushed bytes of a partition must fetch again.
-pub(super) const PUSH_WINDOW_BYTES: usize = 16 << 20;
+pub const PUSH_WINDOW_BYTES: usize = 16 << 20;
 /// A replica can copy faster than producers can append.
-const CATCH_UP_BYTES_MAX: usize = 2 * PUSH_WINDOW_BYTES;
+pub const CATCH_UP_BYTES_MAX: usize = 2 * PUSH_WINDOW_BYTES;
 /// If a round takes longer, the link or the disk is the limit. Larger responses would only delay those of other partitions, or time out.
 const ROUND_MAX: Duration = Duration::from_secs(1);
 

@@ -26,10 +26,10 @@ use crate::{
 };
 
 /// The most records that one action cancels, and that one call does.
-const CANCELS_MAX: usize = 100_000;
+pub const CANCELS_MAX: usize = 100_000;
 const CANCELS_PER_CALL: usize = 1_000;
 /// The most records that one action moves. Each takes a call, and stays in the node's memory until it is delivered.
-const MOVES_MAX: usize = 10_000;
+pub const MOVES_MAX: usize = 10_000;
 const CALLS_AT_ONCE: usize = 64;
 
 pub(super) async fn cancel(visit: &Visit) -> Result<Plan> {
@@ -173,7 +173,7 @@ async fn reschedule(visit: &Visit, new: NewTime) -> Result<Plan> {
             .any(|record| is_set_aside(record) || held_record::is_paused(record))
     {
         return Err(Error::invalid(
-            "a record that is paused or set aside has no time to count from; enter a new delivery time",
+            "a record that is paused or set aside has no time to count from; enter a new due time",
         ));
     }
     let (at_once, all) = (
@@ -256,7 +256,7 @@ async fn reschedule_one(
             .message;
         if held.and_then(|held| held.deliver_time) != Some(timestamp(due)) {
             return Err(Status::aborted(format!(
-                "{name} was moved after the review"
+                "{name} was rescheduled after the review"
             )));
         }
         // A record that waits for a limit would lose its place.

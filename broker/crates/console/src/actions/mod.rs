@@ -25,6 +25,11 @@ use maud::{Markup, html};
 
 use self::plan::{Done, Plan};
 use self::schedules::Change;
+pub use self::{
+    held::{CANCELS_MAX, MOVES_MAX},
+    produce::EDITED_BYTES_MAX,
+    redrive::LETTERS_MAX,
+};
 use crate::{
     Error, Link, Outcomes, Page, Params, Result, Section, Visit, link::own_link, outcomes::Outcome,
     view::parts,

@@ -15,11 +15,9 @@ impl NewTime {
     /// Reads the parameters `at` and `by`.
     pub(super) fn read(params: &Params, times: &Times) -> Result<Self> {
         match (times.read(params, "at")?, params.word("by").as_str()) {
-            (None, "") => Err(Error::invalid("enter the new delivery time, or a span")),
+            (None, "") => Err(Error::invalid("enter the new due time, or a span")),
             (Some(at), "") => Ok(Self::At(at)),
-            (Some(_), _) => Err(Error::invalid(
-                "enter a new delivery time or a span, not both",
-            )),
+            (Some(_), _) => Err(Error::invalid("enter a new due time or a span, not both")),
             (None, by) => {
                 let sign = if by.starts_with('-') { -1 } else { 1 };
                 let span = output::time::span(by.strip_prefix(['+', '-']).unwrap_or(by));
@@ -27,7 +25,7 @@ impl NewTime {
                 match i64::try_from(span.as_millis()) {
                     Ok(ms @ 1..) => Ok(Self::By(sign * ms)),
                     _ => Err(Error::invalid(format!(
-                        "by: '{by}' moves nothing; enter a span such as 1h"
+                        "by: '{by}' changes no due time; enter a span such as 1h"
                     ))),
                 }
             }

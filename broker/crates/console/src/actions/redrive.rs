@@ -21,7 +21,7 @@ use crate::{
 };
 
 /// The most dead letters of one action.
-const LETTERS_MAX: usize = 10_000;
+pub const LETTERS_MAX: usize = 10_000;
 
 /// The values that the dead letters of one call share.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
@@ -94,12 +94,7 @@ impl Letters {
             &offsets,
             Some(letters::of_group(&visit.params.text("group"))),
         );
-        let mut responses = visit
-            .api
-            .replay()
-            .stream_replay(request)
-            .await?
-            .into_inner();
+        let mut responses = visit.api.stream_replay(request).await?;
         while found.len < LETTERS_MAX
             && let Some(response) = responses.message().await?
         {

@@ -9,8 +9,9 @@ use tokio::time::timeout;
 use crate::{Visit, view::numbers::count};
 
 /// The page does not wait longer for a large log.
-const HISTORY_TIMEOUT: Duration = Duration::from_secs(2);
-const EVENTS_MAX: i32 = 1_000;
+pub const HISTORY_TIMEOUT: Duration = Duration::from_secs(2);
+/// The most events of a history that are read.
+pub const EVENTS_MAX: i32 = 1_000;
 
 /// Returns the tile. The script keeps it as it is, so that an open page does not read the log again and again.
 pub(super) async fn tile(visit: &Visit, schedule: &pb::Schedule, policy: &str) -> Markup {

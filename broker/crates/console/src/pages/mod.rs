@@ -21,6 +21,7 @@ mod topics;
 
 use futures::FutureExt;
 
+pub use self::missed::{EVENTS_MAX as HISTORY_EVENTS_MAX, HISTORY_TIMEOUT};
 use crate::{Error, Page, Result, Visit};
 
 /// Makes the page of a visit.

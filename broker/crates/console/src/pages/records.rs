@@ -25,7 +25,7 @@ use crate::{
 };
 
 /// A topic with more partitions is read one partition at a time.
-const PARTITIONS_MAX: i32 = 1_000;
+pub const PARTITIONS_MAX: i32 = 1_000;
 /// In the address of a page, the position of a partition that was offline for an earlier page.
 const LACKING: i64 = i64::MIN;
 

@@ -19,7 +19,7 @@ use crate::{
 /// The most bytes of a name. Topics have fewer.
 const NAME_BYTES_MAX: usize = 256;
 /// The most bytes that the page of a record has of a value, a key and a header. In hex, a byte takes four characters.
-const VALUE_BYTES_MAX: usize = 12_000;
+pub const VALUE_BYTES_MAX: usize = 12_000;
 const KEY_BYTES_MAX: usize = 1_000;
 const HEADER_BYTES_MAX: usize = 200;
 const HEADERS_MAX: usize = 40;

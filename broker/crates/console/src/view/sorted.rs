@@ -6,7 +6,7 @@ use super::{numbers::count, parts};
 use crate::{Result, Visit, visit::ROWS};
 
 /// About the most rows that are sorted, and the size of the API's pages for them.
-pub(crate) const ROWS_MAX: usize = 20_000;
+pub const ROWS_MAX: usize = 20_000;
 pub(crate) const LARGE_PAGE: i32 = 1_000;
 
 /// The value by which a cell is sorted.

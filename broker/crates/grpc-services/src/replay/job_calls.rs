@@ -26,10 +26,11 @@ use crate::{
 
 const ID_MAX: usize = 100;
 /// The most jobs of a user, so that one user cannot take all jobs of the cluster.
-const JOBS_PER_USER_MAX: usize = 250;
-const HEADERS_MAX: usize = 100;
+pub const JOBS_PER_USER_MAX: usize = 250;
+/// The most headers that a job sets, and the most that it removes.
+pub const HEADERS_MAX: usize = 100;
 /// The most bytes of a job's filter and headers together. Each node keeps them in its metadata until the job is deleted.
-const FILTER_AND_HEADERS_BYTES_MAX: usize = 16 << 10;
+pub const FILTER_AND_HEADERS_BYTES_MAX: usize = 16 << 10;
 /// The longest time between two responses about a watched job, even if it made no progress.
 const REPORT_EVERY: Duration = Duration::from_secs(1);
 const SPEED_MAX: f64 = 1_000_000.0;

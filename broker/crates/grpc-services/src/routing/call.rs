@@ -19,7 +19,7 @@ use crate::{
 };
 
 /// How long a client may take to send its request.
-const RECEIVE_TIMEOUT: Duration = Duration::from_secs(30);
+pub const RECEIVE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A call with a single request message.
 #[derive(Clone, Debug)]

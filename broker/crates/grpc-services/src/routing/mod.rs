@@ -50,6 +50,7 @@ use tonic::{
     codegen::{Service, StdError, http},
 };
 
+pub use self::call::RECEIVE_TIMEOUT;
 pub(super) use self::{call::Call, nodes::Nodes};
 use super::names::API;
 use super::{

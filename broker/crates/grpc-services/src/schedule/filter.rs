@@ -5,7 +5,6 @@ use std::sync::Arc;
 use common::units::DueTime;
 use data_plane::Broker;
 use jobs::replay::Wanted;
-use kafka_compat::record_headers::SET_ASIDE_DUE;
 use partition::{Partition, held::read::HeldRecord};
 use proto::admin::v1 as pb;
 use storage::record::Record;
@@ -59,8 +58,8 @@ impl Filter {
 
     /// Returns the filter without the records that are set aside, unless it selects only those. Nobody has decided about them yet.
     pub(super) fn without_set_aside(mut self) -> Self {
-        if self.after < SET_ASIDE_DUE {
-            self.before = self.before.min(SET_ASIDE_DUE);
+        if self.after < DueTime::SET_ASIDE {
+            self.before = self.before.min(DueTime::SET_ASIDE);
         }
         self
     }

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use common::units::{DueTime, ScheduleId};
-use kafka_compat::record_headers::{SET_ASIDE, SET_ASIDE_DUE};
+use kafka_compat::record_headers::SET_ASIDE;
 use partition::held::{
     HeldError,
     firing_order::{self, Position},
@@ -127,7 +127,7 @@ pub(super) fn message(
     let value_bytes = record.value.as_ref().map_or(0, Bytes::len);
     let reason = record
         .last_header(SET_ASIDE)
-        .filter(|_| held.due == SET_ASIDE_DUE);
+        .filter(|_| held.due == DueTime::SET_ASIDE);
     let reason = reason.and_then(Option::as_deref).unwrap_or_default();
     pb::ScheduledMessage {
         set_aside_reason: String::from_utf8_lossy(reason).into_owned(),

@@ -33,6 +33,7 @@ use thiserror::Error;
 use self::{progress::Live, stalls::Stalls, status::PartitionProblems};
 pub use self::{
     progress::{PartitionReport, Report, Worker},
+    pull::STATES_MAX,
     status::{JobStatus, PartitionStatus},
     supervisor::NodeAddresses,
 };
@@ -44,7 +45,7 @@ use peers::level::Level;
 use settings::{ForwardOptions, LiveConfig};
 
 /// The highest number of jobs.
-const JOBS_MAX: usize = 100;
+pub const JOBS_MAX: usize = 100;
 
 /// The reason why a job cannot be created or changed.
 #[derive(Debug, Error)]

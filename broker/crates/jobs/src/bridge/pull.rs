@@ -12,7 +12,7 @@ use settings::{ForwardOptions, PullOptions};
 use super::{BridgeError, BridgeJobs};
 
 /// The most states, with those of stopped jobs.
-const STATES_MAX: usize = 200;
+pub const STATES_MAX: usize = 200;
 
 impl BridgeJobs {
     /// Returns the options of a request as they are stored. Unless the user has decided, a new pull job waits for its inbox, and an existing one stays

@@ -9,7 +9,7 @@ use storage::batch::BatchView;
 use super::error::ReplayError;
 
 /// The bytes that each stream may have, whatever the others take.
-const OWN_BYTES: usize = 4 << 20;
+pub const OWN_BYTES: usize = 4 << 20;
 
 /// The part of the memory of all streams that one stream has.
 #[derive(Debug)]

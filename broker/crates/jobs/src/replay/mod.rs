@@ -46,6 +46,7 @@ use self::{
 };
 pub use self::{
     error::ReplayError,
+    memory::OWN_BYTES,
     message::Message,
     plan::{Form, Plan, Span},
     replayed::Replayed,

@@ -12,7 +12,7 @@ use storage::frame::{
 use super::{HeldState, SettledRecords, accept::Accepted};
 
 /// The most commands that a transaction may have in one partition. Each takes about 250 bytes of memory besides its key.
-pub(crate) const COMMANDS_MAX: usize = 200_000;
+pub const COMMANDS_MAX: usize = 200_000;
 
 /// The changes of held records that a batch asks for.
 #[derive(Debug, Default)]

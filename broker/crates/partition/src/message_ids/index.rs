@@ -60,9 +60,9 @@ use crate::background::pace;
 pub(super) const IDS_IN_MEMORY: u64 = 128 * 1024;
 /// The most ids in memory. They can become so many if the index cannot be written, for example because its disk is full. Further records
 /// with message ids are refused.
-const IDS_IN_MEMORY_MAX: u64 = 2 * 1024 * 1024;
+pub const IDS_IN_MEMORY_MAX: u64 = 2 * 1024 * 1024;
 /// The most ids of open transactions in memory, of all partitions together.
-const OPEN_IDS_MAX: u64 = 1024 * 1024;
+pub const OPEN_IDS_MAX: u64 = 1024 * 1024;
 /// The name of the mark that has the key of the hash.
 const KEY: &[u8] = b"key";
 /// The name of the mark that has the number of the next owner, and behind it the name of the last run with ids. Both are in one mark, since

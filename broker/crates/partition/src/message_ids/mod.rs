@@ -21,7 +21,9 @@ mod state;
 mod taken;
 
 pub(crate) use index::IncomingIds;
-pub use index::{Crowded, IdPage, Mark, MessageIdIndex, PageRequest};
+pub use index::{
+    Crowded, IDS_IN_MEMORY_MAX, IdPage, Mark, MessageIdIndex, OPEN_IDS_MAX, PageRequest,
+};
 pub use recovery::{RecoveryError, Rules, open, prepare};
 pub use state::{IdLookup, Ids, Leaving, RecentIds, Stored};
 pub use taken::{Seen, Taken};

@@ -24,7 +24,7 @@ use crate::{
 };
 
 /// The most cancels of a scan, which take about 80 MB. Those with higher schedule ids need another one.
-const CANCELS_MAX: usize = 1 << 20;
+pub const CANCELS_MAX: usize = 1 << 20;
 
 /// Selects cancels.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -23,7 +23,7 @@ use storage::{
 use crate::held::HeldError;
 
 /// The history notes all keys until it has so many entries, which take about 50 MB. Then each request reads the log again for its own keys.
-const ENTRIES_MAX: usize = 1 << 20;
+pub const ENTRIES_MAX: usize = 1 << 20;
 
 /// A hash of a schedule key that is long enough to stand for it.
 type KeyHash = [u64; 2];

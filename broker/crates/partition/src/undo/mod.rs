@@ -17,9 +17,10 @@ use kafka_compat::message_ids::MessageIdHash;
 use storage::log::{AppendError, Unit};
 
 pub use self::{
-    cancel_scan::{CancelScan, Cancels},
+    cancel_scan::{CANCELS_MAX, CancelScan, Cancels},
     cancelled::Undo,
     imported::{ImportRules, Imported},
+    key_history::ENTRIES_MAX as KEYS_MAX,
     record::Overdue,
 };
 use self::{

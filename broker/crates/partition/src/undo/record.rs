@@ -5,9 +5,7 @@ use std::collections::HashMap;
 use common::units::{DueTime, Offset, TimestampMs, TopicId};
 use kafka_compat::{
     message_ids::{MessageId, MessageIdHash},
-    record_headers::{
-        COPIED_ID, ChronosHeaders, HeaderRefused, MESSAGE_ID, REPEAT_STATE, SET_ASIDE_DUE,
-    },
+    record_headers::{COPIED_ID, ChronosHeaders, HeaderRefused, MESSAGE_ID, REPEAT_STATE},
 };
 use recurrence::{PAUSED_DUE, State, Zones};
 use storage::{batch::HEADER_LEN, record::Record};
@@ -177,7 +175,7 @@ pub(super) fn check(
         && !recurring.is_some_and(|(_, occurrence)| key.is_some() && is_possible(occurrence.state))
     {
         "the schedule has no key, or its state is not valid"
-    } else if !(0..=latest_due).contains(&held.due.0) && held.due != SET_ASIDE_DUE {
+    } else if !(0..=latest_due).contains(&held.due.0) && held.due != DueTime::SET_ASIDE {
         "the delivery time is further ahead than schedule.max.delay.ms allows"
     } else {
         return Ok(());
@@ -190,6 +188,6 @@ pub(super) fn is_possible(state: State) -> bool {
     let gap = state.gap.into_iter().flat_map(|gap| [gap.from, gap.to]);
     let delivered = i64::try_from(state.delivered).unwrap_or(-1);
     gap.chain([state.planned, state.last, delivered])
-        .all(|number| (0..=SET_ASIDE_DUE.0).contains(&number))
+        .all(|number| (0..=DueTime::SET_ASIDE.0).contains(&number))
         && state.utc_offset.unsigned_abs() <= DAY_SECONDS
 }

@@ -19,7 +19,7 @@ use crate::{
 };
 
 /// The largest key or value that the form is filled with.
-const EDITED_BYTES_MAX: usize = 256_000;
+pub const EDITED_BYTES_MAX: usize = 256_000;
 /// The fields of a schedule, which are also options of `chronosctl produce`, and their headers.
 pub(super) const SCHEDULE_FIELDS: [(&str, &str); 3] = [
     ("repeat", REPEAT),

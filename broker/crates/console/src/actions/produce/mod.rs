@@ -17,6 +17,7 @@ use common::headers::{
 use maud::{Markup, html};
 use proto::{admin::v1 as pb, time::millis};
 
+pub use self::fields::EDITED_BYTES_MAX;
 use self::{
     fields::SCHEDULE_FIELDS,
     replaced::{REPLACED, Replaced, Successor},

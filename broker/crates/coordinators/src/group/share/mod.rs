@@ -16,7 +16,7 @@ use common::units::TopicId;
 pub(super) use self::record::read;
 pub use self::{
     assign::STREAM_MEMBER_PREFIX,
-    shard::{ShareHeartbeat, is_share_member_id},
+    shard::{GROUP_ID_MAX, SUBSCRIPTION_BYTES_MAX, ShareHeartbeat, is_share_member_id},
 };
 use super::Listed;
 use crate::KeyValue;

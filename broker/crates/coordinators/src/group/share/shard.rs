@@ -25,9 +25,9 @@ const LEAVES: i32 = -1;
 /// The longest member id, as in Kafka: a UUID with its dashes.
 const MEMBER_ID_MAX: usize = 36;
 /// The longest group id, in bytes. The state of each partition repeats it.
-const GROUP_ID_MAX: usize = 1_000;
+pub const GROUP_ID_MAX: usize = 1_000;
 /// The most bytes of all topic names of a member.
-const SUBSCRIPTION_BYTES_MAX: usize = 100_000;
+pub const SUBSCRIPTION_BYTES_MAX: usize = 100_000;
 
 /// Records to append and a reply, or a refusal.
 type Outcome<R> = Result<(Vec<KeyValue>, R), Refused>;

@@ -48,7 +48,7 @@ use super::{
 };
 
 /// The highest number of jobs, including those that have ended.
-const JOBS_MAX: usize = 1_000;
+pub const JOBS_MAX: usize = 1_000;
 
 /// All replay jobs. All clones share the same state.
 #[derive(Clone, Debug)]

@@ -64,6 +64,7 @@ for-all-tests: for-quick-tests
 verify: for-quick-tests ## format, linters, layering, and the time budgets of the tests; changes nothing
 	$(call timed,format,cargo fmt --all --check)
 	$(call timed,layering,cargo-deny --offline check bans licenses sources)
+	$(call timed,lock file of the fuzz targets,cargo fetch --locked --quiet --manifest-path fuzz/Cargo.toml)
 	$(call timed,circles of imports,scripts/import_circles.py)
 	$(call timed,linters of scripts,scripts/lint.sh)
 	$(call timed,messages in the manual,python3 -B scripts/check_messages.py)

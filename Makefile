@@ -199,7 +199,13 @@ bench-delivery: build-dist ## work queues of ours, Apache Kafka 4.3.1 and NATS J
 bench-backup: build ## CASES=...: backups of three nodes: latency, CPU, requests, and the restore of a lost cluster
 	@scripts/packages.sh tests
 	@$(ENV) scripts/clients.sh python
-	$(call timed,bench-backup,$(with_release) scripts/python.sh -u bench/bench_backup.py $(CASES))
+	$(call timed,bench-backup,$(with_release) PYTHONPATH=bench scripts/python.sh -u -m bench_backup $(CASES))
+
+bench-pages: build ## CASES=...: measure the tables of docs/benchmarks.md one by one, and write them there and into the README: over an hour
+	@scripts/packages.sh tests
+	@$(ENV) scripts/clients.sh python
+	$(call timed,floor,cargo build --release --locked --package kafka-compat --example floor)
+	$(call timed,bench-pages,$(with_release) CHRONOSCTL_BIN="$$(realpath "$${CARGO_TARGET_DIR:-target}")/release/chronosctl" PYTHONPATH=bench scripts/python.sh -u -m bench_pages $(CASES))
 
 fuzz-smoke: packages ## each fuzz target for 20 seconds
 	$(call timed,fuzz,scripts/fuzz.sh smoke)
@@ -213,4 +219,4 @@ fix: ## format, and let clippy fix what it can
 clean: ## remove what was built here; RocksDB's build outside the checkout stays
 	cargo clean
 
-.PHONY: help packages build build-dist dist run cluster cluster-node secure demo for-quick-tests for-all-tests verify check test test-slow durations test-packages test-cluster test-links test-upgrade test-damage test-alerts test-ecosystem test-chart test-containers torture simulate soak oracle docs screenshots forward-soak pull-soak bench-pull bench bench-forward bench-held bench-native bench-groups bench-cluster bench-cost bench-delivery bench-backup fuzz-smoke fuzz fix clean chaos-single
+.PHONY: help packages build build-dist dist run cluster cluster-node secure demo for-quick-tests for-all-tests verify check test test-slow durations test-packages test-cluster test-links test-upgrade test-damage test-alerts test-ecosystem test-chart test-containers torture simulate soak oracle docs screenshots forward-soak pull-soak bench-pull bench bench-forward bench-held bench-native bench-groups bench-cluster bench-cost bench-delivery bench-backup bench-pages fuzz-smoke fuzz fix clean chaos-single

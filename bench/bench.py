@@ -225,9 +225,8 @@ def run_session(session, broker_class, settings, number, wanted, memory, folder,
 
 
 def machine():
-    model = [line.split(":", 1)[1].strip() for line in open("/proc/cpuinfo", encoding="utf-8") if line.startswith("model name")]
     return {"machine": platform.machine(), "kernel": platform.release(), "cpus": os.cpu_count(),
-            "cpu": model[0] if model else None, "load": os.getloadavg(), "time": time.strftime("%Y-%m-%dT%H:%M:%S%z"),
+            "cpu": bench_machine.processor(), "load": os.getloadavg(), "time": time.strftime("%Y-%m-%dT%H:%M:%S%z"),
             "rounds": ROUNDS, "scale": SCALE, "gb": GB, "warm_mb": WARM_MB, "heap": os.environ.get("HEAP", "1g")}
 
 

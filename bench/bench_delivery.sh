@@ -7,11 +7,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
 export CHRONOSDB_BIN=${CHRONOSDB_BIN:-$target/dist/chronosdb} CHRONOSCTL_BIN=${CHRONOSCTL_BIN:-$target/dist/chronosctl}
-export RESULTS=${RESULTS:-$target/bench-delivery-results.jsonl} PYTHONDONTWRITEBYTECODE=1 ROUNDS=${ROUNDS:-1} WORKERS_BIN=$target/bench-workers
-PATH="$PATH:/usr/local/go/bin"
-go build -C bench/workers -o "$WORKERS_BIN" .
-if [ -z "${NATS_SERVER:-}" ]; then
-  GOBIN=$target go install github.com/nats-io/nats-server/v2@v2.15.3
-  export NATS_SERVER=$target/nats-server
-fi
+export RESULTS=${RESULTS:-$target/bench-delivery-results.jsonl} PYTHONDONTWRITEBYTECODE=1 ROUNDS=${ROUNDS:-1}
+# shellcheck source=bench/go_programs.sh
+source bench/go_programs.sh
 exec python3 bench/bench_delivery.py "$@"

@@ -1,17 +1,14 @@
-"""Measures held records of ChronosDB. If `nats-server` and the module nats-py are installed, NATS JetStream is measured as well.
+"""Measures held records of ChronosDB. If Go is installed, NATS JetStream is measured as well.
 bench_held.sh calls this program.
 
 Lateness is the time from the due time of a record until a consumer on the same machine can read it. Records are due in the order in which
 they were sent. The table also shows how late a thread woke up that only sleeps: this part of the lateness comes from the machine.
 """
 
-import asyncio
 import concurrent.futures
-import datetime
 import json
 import os
 import pathlib
-import shutil
 import statistics
 import subprocess
 import sys
@@ -23,13 +20,17 @@ import urllib.request
 import bench_files
 import bench_held_costs
 import bench_keys
+import bench_nats
 import bench_reminders
-from bench_brokers import Chronos, Failed, Nats
+from bench_brokers import Chronos, Failed
 from bench_cluster_nodes import ChronosCluster
 from bench_machine import rss_mb, say
+from bench_results import report
 
 SCALE = float(os.environ.get("SCALE", "1"))
 PENDING_M = float(os.environ.get("PENDING_M", "1"))
+ROUNDS = int(os.environ.get("ROUNDS", "1"))
+LATENESS_SECONDS = max(3, 10 * SCALE)
 PARTITIONS = "16"
 LATENESS = "chronos_schedule_delivery_lateness_seconds"
 RATES = (1_000, 10_000, 40_000, 100_000)
@@ -48,15 +49,14 @@ def io_bytes(folder):
 
 
 def lateness(broker, rate):
-    seconds = max(3, 10 * SCALE)
-    records = int(rate * seconds)
+    records = int(rate * LATENESS_SECONDS)
     # The broker accepts at least 60,000 records per second, so all are held before the first one is due.
     ahead = max(2, int(records / 40_000) + 2)
-    run = broker.bench("held", "--window", f"{seconds:.0f}s", "--after", f"{ahead}s", "--patience", "60s", "-p", PARTITIONS,
+    run = broker.bench("held", "--window", f"{LATENESS_SECONDS:.0f}s", "--after", f"{ahead}s", "--patience", "60s", "-p", PARTITIONS,
                        topic=f"rate-{rate}", records=records, size=512)
     for wrong in ("early", "missing", "duplicates", "errors"):
         if run[wrong]:
-            say(f"  WRONG: {wrong} {run[wrong]}")
+            raise Failed(f"at {rate:,}/s, {run[wrong]} records were {wrong}")
     return run
 
 
@@ -65,8 +65,10 @@ def ours(folder):
         say(f"idle: RSS {rss_mb(broker.pid):.0f} MB")
         for rate in RATES:
             run = lateness(broker, rate)
-            say(f"fire lateness at {rate:,}/s: p50 {run['p50_us'] / 1e3:.1f} p99 {run['p99_us'] / 1e3:.1f} max {run['max_us'] / 1e3:.1f} ms"
+            say(f"lateness at {rate:,}/s: p50 {run['p50_us'] / 1e3:.1f} p99 {run['p99_us'] / 1e3:.1f} max {run['max_us'] / 1e3:.1f} ms"
                 f" (a thread that only sleeps: p99 {run['waking_p99_us'] / 1e3:.1f}), RSS {rss_mb(broker.pid):.0f} MB")
+            report(f"late_{rate}_p50", run["p50_us"] / 1e3)
+            report(f"late_{rate}_p99", run["p99_us"] / 1e3)
         before = broker.buckets(LATENESS)
         run = broker.bench("held", "--window", "1ms", "--after", "6s", "--patience", "60s", "-p", PARTITIONS,
                            topic="herd", records=100_000, size=512)
@@ -74,6 +76,12 @@ def ours(folder):
         within = min(bound for bound, count in delivered.items() if count == max(delivered.values()))
         say(f"100,000 due in one ms: the last one readable within {within * 1e3:g} ms; half read after {run['p50_us'] / 1e3:.0f},"
             f" the last after {run['max_us'] / 1e3:.0f} ms")
+        report("burst_read", run["max_us"] / 1e3)
+
+
+def accept(folder):
+    """Measures the rate at which held records are accepted, and the bytes that they cost."""
+    with Chronos(folder, ["flush.policy=ack"]) as broker:
         ratios = []
         for turn in range(3):
             rates = {}
@@ -252,77 +260,23 @@ def mixed(folder):
                 f" {' '.join(f'{ms:.1f}' for ms in beside)} ms: {ratio:.1f} times (medians)")
 
 
-async def nats_lateness(port, rate, seconds):
-    import nats
-    nc = await nats.connect(f"nats://127.0.0.1:{port}")
-    js = nc.jetstream()
-    name = f"R{rate}"
-    config = {"name": name, "subjects": [f"s{rate}.>", f"t{rate}"], "storage": "file", "allow_msg_schedules": True, "allow_msg_ttl": True}
-    answer = json.loads((await nc.request(f"$JS.API.STREAM.CREATE.{name}", json.dumps(config).encode(), timeout=10)).data)
-    if "error" in answer:
-        raise Failed(f"NATS: {answer['error']}")
-    late, count, done = [], int(rate * seconds), asyncio.Event()
-
-    async def got(message):
-        now = time.time()
-        late.append((now - float(message.data[:17])) * 1e3)
-        if len(late) == count:
-            done.set()
-
-    # Scheduled messages of NATS are only stored in the stream, not published. So only a consumer of the stream gets
-    # them.
-    await js.subscribe(f"t{rate}", stream=name, cb=got, ordered_consumer=True)
-    first = time.time() + max(3, count / 10_000 + 2)
-    for number in range(count):
-        due = first + number / rate
-        at = datetime.datetime.fromtimestamp(due, datetime.UTC).strftime("%Y-%m-%dT%H:%M:%S.%fZ")
-        due_text = f"{due:.6f}".encode()
-        await nc.publish(f"s{rate}.{number}", due_text.ljust(512, b"."),
-                         headers={"Nats-Schedule": f"@at {at}", "Nats-Schedule-Target": f"t{rate}"})
-        if number % 500 == 499:
-            await nc.flush()
-    await nc.flush()
-    try:
-        await asyncio.wait_for(done.wait(), max(5, first + seconds + 60 - time.time()))
-    except TimeoutError:
-        pass
-    await nc.close()
-    late.sort()
-    return {"missing": count - len(late), "early": sum(1 for ms in late if ms < 0),
-            "p50": late[len(late) // 2] if late else None, "p99": late[int(len(late) * 0.99)] if late else None,
-            "max": late[-1] if late else None}
-
-
-def nats(folder):
-    server = os.environ.get("NATS_SERVER") or shutil.which("nats-server")
-    try:
-        import nats as _  # noqa: F401
-    except ImportError:
-        server = None
-    if server is None:
-        say("NATS: nats-server or nats-py is missing; skipped")
-        return
-    with Nats(folder, []) as broker:
-        # This client sends about 20,000 messages per second. At higher rates, the result would depend on the client.
-        for rate in RATES[:2]:
-            run = asyncio.run(nats_lateness(broker.port, rate, max(3, 10 * SCALE)))
-            if run["p50"] is None:
-                raise Failed(f"NATS delivered none of {run['missing']}")
-            say(f"NATS lateness at {rate:,}/s: p50 {run['p50']:.1f} p99 {run['p99']:.1f} max {run['max']:.1f} ms, missing {run['missing']},"
-                f" early {run['early']}, RSS {rss_mb(broker.pid):.0f} MB")
+def nats(folder: str) -> None:
+    """Measures the lateness of NATS at the two lowest rates."""
+    bench_nats.lateness(folder, RATES[:2], LATENESS_SECONDS)
 
 
 def main():
     with tempfile.TemporaryDirectory(prefix="bench-held-", dir=os.environ.get("BENCH_DIR")) as folder:
-        parts = {"lateness": ours, "pending": pending, "cancels": cancels, "reminders": bench_reminders.run, "files": bench_files.run,
-                 "schedules": schedules, "limit": limit, "console": console, "mixed": mixed, "nats": nats, "keys": bench_keys.run,
+        parts = {"lateness": ours, "accept": accept, "pending": pending, "cancels": cancels, "reminders": bench_reminders.run, "memory": bench_reminders.memory,
+                 "files": bench_files.run, "schedules": schedules, "limit": limit, "console": console, "mixed": mixed, "nats": nats, "keys": bench_keys.run,
                  "costs": bench_held_costs.run}
         # `keys` needs about 40 GB of disk.
         wanted = sys.argv[1:] or parts.keys() - {"keys"}
         for name, run in parts.items():
-            if name in wanted:
+            for _ in range(ROUNDS if name in wanted else 0):
                 say(f"== {name}")
                 run(os.path.join(folder, name))
+                os.sync()
 
 
 main()

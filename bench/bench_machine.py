@@ -8,6 +8,12 @@ import threading
 import time
 
 
+def processor() -> str:
+    """Returns the model of the processor."""
+    model = re.search(r"^model name\s*: (.*)", pathlib.Path("/proc/cpuinfo").read_text(), re.MULTILINE)
+    return model[1] if model else "unknown processor"
+
+
 class Machine:
     """Counts the time that the host of a virtual machine gives its processors to others. Everything that waits for a processor is late by
     that time."""

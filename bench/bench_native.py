@@ -18,7 +18,7 @@ import tempfile
 import time
 
 from bench_brokers import Chronos
-from bench_machine import rss_mb, say
+from bench_machine import processor, rss_mb, say
 
 SCALE = float(os.environ.get("SCALE", "1"))
 IDS_M = float(os.environ.get("IDS_M", "100"))
@@ -47,8 +47,7 @@ class Node(Chronos):
 
 
 def machine():
-    model = next((line.split(":")[1].strip() for line in open("/proc/cpuinfo") if line.startswith("model name")), "?")
-    say(f"{platform.platform()}, {os.cpu_count()} cores of {model}")
+    say(f"{platform.platform()}, {os.cpu_count()} cores of {processor()}")
 
 
 def node_cpu(run):

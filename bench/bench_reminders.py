@@ -1,4 +1,4 @@
-"""Measures what people do with reminders, at three sizes, beside Redis. bench_held.py calls this module."""
+"""Measures what people do with reminders, at three sizes, beside Redis and NATS. bench_held.py calls this module."""
 
 from __future__ import annotations
 
@@ -10,11 +10,15 @@ import time
 from collections.abc import Callable, Iterator
 from functools import partial
 
-from bench_brokers import Broker, Chronos, Earlier, Failed
+import bench_nats
+from bench_brokers import Broker, Chronos, Earlier, Failed, Nats
 from bench_machine import say
+from bench_results import report
 from confluent_kafka import Producer
 
 SIZES = [int(float(size) * float(os.environ.get("SCALE", "1"))) for size in os.environ.get("REMINDERS", "1e5 1e6 1e7").split()]
+# NATS is measured up to this size, because it takes minutes for each further million.
+NATS_MAX = 1_000_000
 HOUR_MS = 3_600_000
 VALUE = b"v" * 100
 SOUGHT = "user-4242"
@@ -81,14 +85,15 @@ def steps_of_chronos(broker: Chronos, count: int) -> Steps:
 class Redis(Broker):
     """Redis with a sorted set of due times and a hash of records."""
 
-    name = "Redis"
+    name, side = "Redis", "redis"
 
     def command(self) -> list[str]:
         return ["redis-server", "--bind", self.host, "--port", str(self.port), "--dir", str(self.folder), "--save", "",
                 "--appendonly", "yes", "--appendfsync", "everysec"]
 
     def responds(self) -> bool:
-        return self.accepts()
+        """Returns whether Redis has loaded its file."""
+        return "PONG" in subprocess.run(["redis-cli", "-p", str(self.port), "PING"], capture_output=True, text=True).stdout
 
     def call(self, *words: str) -> str:
         return subprocess.run(["redis-cli", "-p", str(self.port), *words], capture_output=True, text=True, check=True).stdout
@@ -120,6 +125,13 @@ def steps_of_redis(redis: Redis, count: int) -> Steps:
     }
 
 
+def steps_of_nats(server: Nats, count: int) -> Steps:
+    def hold_all() -> None:
+        bench_nats.expect_stored(bench_nats.timers(server, "hold", records=count), count)
+
+    return {"hold by key": hold_all, "replace by key": hold_all, "cancel all": lambda: bench_nats.expect_stored(bench_nats.timers(server, "cancel"), 0)}
+
+
 def cpu_when_idle(broker: Broker) -> float:
     """Waits for the work that a step has left to the background, so that it counts."""
     before = broker.cpu_seconds()
@@ -132,6 +144,7 @@ def cpu_when_idle(broker: Broker) -> float:
 
 
 def measure(broker: Broker, count: int, steps: Steps) -> None:
+    """Runs each step. The row of a figure has the first word of its step: `hold_1000000_cpu`."""
     for name, step in steps.items():
         before, started = broker.cpu_seconds(), time.monotonic()
         try:
@@ -140,7 +153,18 @@ def measure(broker: Broker, count: int, steps: Steps) -> None:
             say(f"{broker.name}, {count:,}, {name}: FAILED: {error}")
             continue
         took = time.monotonic() - started
-        say(f"{broker.name}, {count:,}, {name}: {cpu_when_idle(broker) - before:.2f} CPU-s, {took:.1f} s, RSS {broker.rss_bytes() / 1e6:.0f} MB")
+        cpu_seconds = cpu_when_idle(broker) - before
+        rss_mb = broker.rss_bytes() / 1e6
+        say(f"{broker.name}, {count:,}, {name}: {cpu_seconds:.2f} CPU-s, {took:.1f} s, RSS {rss_mb:.0f} MB")
+        for figure, value in {"cpu": cpu_seconds, "seconds": took, "rss": rss_mb}.items():
+            report(f"{name.split()[0]}_{count}_{figure}", value, broker.side)
+
+
+def has_redis() -> bool:
+    if shutil.which("redis-server") is None:
+        say("Redis: redis-server is missing; skipped")
+        return False
+    return True
 
 
 def run(folder: str) -> None:
@@ -153,8 +177,32 @@ def run(folder: str) -> None:
             with build(folder, []) as broker:
                 broker.create("schedules", 4)
                 measure(broker, count, {"store schedules": partial(hold, broker, "schedules", count, ("chronos-repeat", b"@every 30d"))})
-        if shutil.which("redis-server") is None:
-            say("Redis: redis-server is missing; skipped")
-            continue
+        if has_redis():
+            with Redis(folder, []) as redis:
+                measure(redis, count, steps_of_redis(redis, count))
+        if bench_nats.is_installed() and count <= NATS_MAX:
+            with Nats(folder, []) as server:
+                measure(server, count, steps_of_nats(server, count))
+
+
+def memory(folder: str) -> None:
+    """Holds the largest number of reminders, and measures the start after a kill."""
+    count = max(SIZES)
+    with Chronos(folder, []) as broker:
+        broker.create("reminders", 4)
+        measure(broker, count, {"hold by key": partial(hold, broker, "reminders", count)})
+        broker.kill()
+        measure_start(broker, count, lambda: broker.seconds_to_first_ack("reminders"))
+    if has_redis():
         with Redis(folder, []) as redis:
-            measure(redis, count, steps_of_redis(redis, count))
+            measure(redis, count, {"hold by key": partial(redis.hold, count)})
+            redis.kill()
+            measure_start(redis, count, redis.start)
+
+
+def measure_start(broker: Broker, count: int, start: Callable[[], object]) -> None:
+    began = time.monotonic()
+    start()
+    seconds = time.monotonic() - began
+    say(f"{broker.name}, {count:,}, start after kill -9: {seconds:.2f} s")
+    report(f"start_{count}_seconds", seconds, broker.side)

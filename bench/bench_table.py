@@ -3,6 +3,7 @@
 import json
 import statistics
 import sys
+from typing import Any
 
 LOW, HIGH = "less is better", "more is better"
 
@@ -170,14 +171,21 @@ def reach(found, better, goal, ours):
     return f"{'≤' if better is LOW else '≥'}{goal:.3g}: {'yes' if there else 'NO'}, {said}"
 
 
-def table(lines):
-    """Returns the table in Markdown, with the measured rows only."""
-    values, failed, samples = {}, {}, {}
+def values_by_row(lines: list[dict[str, Any]]) -> dict[str, dict[str, dict[int, float]]]:
+    """Returns the value of each row, side and round, in the unit of the row. A row that ROWS lacks is already in its unit."""
+    values: dict[str, dict[str, dict[int, float]]] = {}
     for line in lines:
         if "row" in line:
-            factor = ROWS[line["row"]][2]
-            by_round = values.setdefault(line["row"], {}).setdefault(line["side"], {})
-            by_round[line["round"]] = line["value"] * factor
+            factor = ROWS[line["row"]][2] if line["row"] in ROWS else 1
+            values.setdefault(line["row"], {}).setdefault(line["side"], {})[line["round"]] = line["value"] * factor
+    return values
+
+
+def table(lines):
+    """Returns the table in Markdown, with the measured rows only."""
+    values, failed, samples = values_by_row(lines), {}, {}
+    for line in lines:
+        if "row" in line:
             if "samples" in line["run"]:
                 counts = samples.setdefault(line["row"], {"ours": 0, "peer": 0})
                 counts[line["side"]] += line["run"]["samples"]

@@ -86,13 +86,15 @@ fn in_shell(text: &str, node: &Broker) -> Command {
     let programs = binary().unwrap();
     let programs = programs.parent().unwrap().display();
     let path = std::env::var("PATH").unwrap_or_default();
-    let buf = tool::buf().unwrap_or_default();
-    let tools = buf.parent().unwrap_or(Path::new("")).display();
+    let [buf, python] = [tool::buf(), tool::python()].map(|program| {
+        let program = program.unwrap_or_default();
+        program.with_file_name("").display().to_string()
+    });
     let mut command = Command::new("stdbuf");
     command
         .args(["-oL", "bash", "-c", text])
         .current_dir(node.scratch())
-        .env("PATH", format!("{programs}:{path}:{tools}"))
+        .env("PATH", format!("{programs}:{python}:{path}:{buf}"))
         .env("CHRONOS_BOOTSTRAP", &node.kafka)
         .env("CHRONOS_HTTP", &node.http)
         .env("CHRONOS_ADMIN", &node.grpc)
@@ -228,7 +230,14 @@ fn check(path: &str, before: &[&str]) {
 
 #[test]
 fn the_first_page() {
-    check("README.md", &[]);
+    if tool::or_skip(tool::python()).is_none() {
+        return;
+    }
+    let readme = page("README.md");
+    let (_, rest) = readme.split_once("```python\n").unwrap();
+    let (program, _) = rest.split_once("```").unwrap();
+    let save = format!("cat > reminders.py <<'END'\n{program}END");
+    check("README.md", &[&save]);
 }
 
 #[test]

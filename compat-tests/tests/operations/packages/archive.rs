@@ -11,7 +11,7 @@ use std::{
 use compat_tests::tool;
 use tempfile::TempDir;
 
-use crate::packages::{package, try_readme};
+use crate::packages::{package, try_delay};
 
 /// The archive in a temporary folder.
 struct Unpacked {
@@ -53,7 +53,7 @@ fn the_node_runs_from_the_folder_of_the_archive() {
         let mut words = ready.split_whitespace();
         words.find_map(|word| word.strip_prefix(name)).unwrap()
     };
-    try_readme(&[], address("kafka="));
+    try_delay(&[], address("kafka="));
     let mut info = Command::new(unpacked.top.join("bin/chronosctl"));
     info.args(["--admin", address("grpc="), "cluster", "info"]);
     tool::run(&mut info).unwrap();

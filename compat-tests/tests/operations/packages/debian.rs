@@ -8,7 +8,7 @@ use std::{env::consts::ARCH, process::Command};
 use compat_tests::tool;
 use tempfile::TempDir;
 
-use crate::packages::{booted::Debian, can_run, package, try_readme};
+use crate::packages::{booted::Debian, can_run, package, try_delay};
 
 /// Installs a package as `apt-get install ./chronosdb.deb` does when nobody can answer questions.
 const INSTALL: &str = "dpkg --force-confold --install";
@@ -48,7 +48,7 @@ async fn data_and_settings_survive_upgrade_and_removal_but_not_purge() {
     };
     debian.sh(&format!("{INSTALL} /packages/chronosdb.deb"));
     // The service runs as soon as the package is installed, and clients can connect.
-    try_readme(&debian.in_network(), "127.0.0.1:9092");
+    try_delay(&debian.in_network(), "127.0.0.1:9092");
     let written = debian.sh(READ);
     assert_eq!(
         debian.sh("stat -c %U /var/lib/chronosdb/1").trim(),
@@ -157,7 +157,7 @@ async fn an_installation_by_hand_keeps_running_and_is_named() {
     let commands = commands.split("```").next().unwrap();
     let install_by_hand = format!("set -e; umask 077; cd /packages/archive; {commands}");
     debian.sh(&install_by_hand);
-    try_readme(&debian.in_network(), "127.0.0.1:9092");
+    try_delay(&debian.in_network(), "127.0.0.1:9092");
     let written = debian.sh(READ);
 
     debian.sh("cp /usr/local/lib/systemd/system/chronosdb.service /etc/systemd/system/");

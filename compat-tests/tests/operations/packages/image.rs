@@ -6,7 +6,7 @@ use std::{env::consts::ARCH, fs, path::Path, process::Command, time::Duration};
 use compat_tests::tool;
 use tempfile::TempDir;
 
-use crate::packages::{can_run, package, try_readme};
+use crate::packages::{can_run, package, try_delay};
 
 const START_TIMEOUT: Duration = Duration::from_mins(1);
 const BUNDLE: &str = "/etc/ssl/certs/ca-certificates.crt";
@@ -103,7 +103,7 @@ async fn the_image_runs_read_only_and_keeps_its_data_in_a_volume() {
         Ok(())
     };
     tool::eventually(START_TIMEOUT, healthy).await.unwrap();
-    try_readme(
+    try_delay(
         &["nsenter", "--net", "--target", &podman.pid("n1")],
         "127.0.0.1:9092",
     );

@@ -1,5 +1,5 @@
 //! Installs what `make dist` builds, as its users do: the archive in an empty folder, the Debian package on a booted
-//! Debian, the image in podman. Each must then answer the README's kcat commands. The files are built from the binaries
+//! Debian, the image in podman. Each must then deliver a held record to kcat. The files are built from the binaries
 //! under test.
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 #![expect(clippy::print_stdout, reason = "the script says what it has built")]
@@ -53,17 +53,12 @@ fn package(ending: &str) -> PathBuf {
     files.find(named).unwrap()
 }
 
-/// Runs the README's kcat commands against a node, which must have no topics yet.
-fn try_readme(wrapper: &[&str], address: &str) {
-    let readme = Path::new(env!("CARGO_MANIFEST_DIR")).join("../README.md");
-    let readme = std::fs::read_to_string(readme).unwrap();
-    let commands = readme.lines().filter_map(|line| line.strip_prefix("$ "));
-    let commands: Vec<String> = commands
-        .filter(|command| command.contains("kcat -"))
-        .map(|command| command.replace("127.0.0.1:9092", address))
-        .collect();
-    let commands: [String; 3] = commands.try_into().unwrap();
-    let [write, write_later, read] = commands.each_ref();
+/// Sends a record and a held one with kcat, and reads both. The node must have no topics yet.
+fn try_delay(wrapper: &[&str], address: &str) {
+    let write = &format!("echo hello | kcat -P -b {address} -t t1");
+    let write_later =
+        &format!("echo later | kcat -P -b {address} -t t1 -H chronos-deliver-after=5s");
+    let read = format!("kcat -C -q -b {address} -t t1 -o beginning -f '%o %s\\n'");
     let shell = |script: &str| {
         let words = [wrapper, &["sh", "-c", script]].concat();
         let mut command = Command::new(words.first().unwrap());

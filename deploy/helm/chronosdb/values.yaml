@@ -43,7 +43,7 @@ external:
 
 # Settings of the nodes, for example `num.partitions: 6`. They win over those of the chart. $(POD_NAME) and $(CHRONOS_NODE_ID) are replaced.
 # For a pull job: {pull.bootstrap.servers: "kafka:9092", pull.inbox: orders.later, pull.topic: orders, pull.back: true}
-# With logins, jobs also need {forward.worker.config: /etc/chronos/secrets/client.properties}.
+# With logins, forward and pull jobs log in as the user admin. For another login, mount a file with it, and name the file in forward.worker.config.
 settings: {}
 
 # The volume of each node. Kubernetes does not let an upgrade change these values.

@@ -2,6 +2,7 @@
 package main
 
 import (
+	"context"
 	"encoding/binary"
 	"flag"
 	"fmt"
@@ -11,6 +12,7 @@ import (
 	"time"
 
 	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
 )
 
 const (
@@ -35,8 +37,11 @@ func main() {
 		log.Fatal("the last argument must be lateness, hold or cancel")
 	}
 	onError := func(_ nats.JetStream, _ *nats.Msg, err error) { check(err) }
-	js := must(must(nats.Connect(*address)).JetStream(nats.PublishAsyncErrHandler(onError), nats.MaxWait(timeout)))
-	must(js.AddStream(&nats.StreamConfig{Name: *stream, Subjects: []string{*stream + ".>"}, AllowMsgSchedules: true, AllowRollup: true}))
+	connection := must(nats.Connect(*address))
+	// Only the package jetstream has the setting for schedules.
+	config := jetstream.StreamConfig{Name: *stream, Subjects: []string{*stream + ".>"}, AllowMsgSchedules: true, AllowRollup: true}
+	must(must(jetstream.New(connection)).CreateOrUpdateStream(context.Background(), config))
+	js := must(connection.JetStream(nats.PublishAsyncErrHandler(onError), nats.MaxWait(timeout)))
 	run(js)
 }
 

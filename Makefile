@@ -201,10 +201,9 @@ bench-backup: build ## CASES=...: backups of three nodes: latency, CPU, requests
 	@$(ENV) scripts/clients.sh python
 	$(call timed,bench-backup,$(with_release) PYTHONPATH=bench scripts/python.sh -u -m bench_backup $(CASES))
 
-bench-pages: build ## CASES=...: measure the tables of docs/benchmarks.md one by one, and write them there and into the README: over an hour
+bench-pages: build ## CASES=...: measure the tables of docs/benchmarks.md one by one, and write them there and into the README: 50 minutes
 	@scripts/packages.sh tests
 	@$(ENV) scripts/clients.sh python
-	$(call timed,floor,cargo build --release --locked --package kafka-compat --example floor)
 	$(call timed,bench-pages,$(with_release) CHRONOSCTL_BIN="$$(realpath "$${CARGO_TARGET_DIR:-target}")/release/chronosctl" PYTHONPATH=bench scripts/python.sh -u -m bench_pages $(CASES))
 
 fuzz-smoke: packages ## each fuzz target for 20 seconds

@@ -100,7 +100,8 @@ fn field_rows() -> String {
         (grpc_services::FIELD_ENTRIES_MAX.as_slice(), "entries"),
     ] {
         for (limit, fields) in table {
-            let (fields, limit) = (fields.join("`, `"), count(limit));
+            let fields = fields.join("`, `");
+            let limit = count(limit);
             rows.push(format!("| `{fields}` | {limit} {unit} |"));
         }
     }

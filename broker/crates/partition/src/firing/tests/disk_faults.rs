@@ -165,13 +165,13 @@ async fn a_record_that_cannot_be_read_stays_pending() {
     let read = world.partition.held().get(ScheduleId(id));
     assert!(read.unwrap_err().is_damage());
 
-    let mended = world.disk.kill();
-    mended.set_bytes(&path, &whole).unwrap();
-    let mut mended = World::open(mended, now.0, &SMALL_SEGMENTS).unwrap();
-    assert!(is_listed(&mended));
-    mended.tick(now.0);
-    assert_eq!(mended.delivered_ids().last(), Some(&id));
-    assert_eq!(mended.pending(), 0);
+    let repaired = world.disk.kill();
+    repaired.set_bytes(&path, &whole).unwrap();
+    let mut repaired = World::open(repaired, now.0, &SMALL_SEGMENTS).unwrap();
+    assert!(is_listed(&repaired));
+    repaired.tick(now.0);
+    assert_eq!(repaired.delivered_ids().last(), Some(&id));
+    assert_eq!(repaired.pending(), 0);
 
     // After a reschedule, the fire loop tries the record again.
     let asked = ChangeRequest {

@@ -19,7 +19,6 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
-from bench_results import report
 from confluent_kafka import TopicPartition
 
 from backups.s3 import S3
@@ -114,7 +113,7 @@ def write_times(cluster: Cluster, acked: list[int], delivered: set[str], stop: t
     reader.close()
 
 
-def restore(node: Node) -> dict[str, float]:
+def restore(node: Node) -> str:
     """Restores a node and starts it alone. Returns the times and the memory."""
     node.settings = [entry for entry in node.settings if not entry.startswith("cluster.")]
     began, peak = time.monotonic(), 0.0
@@ -125,7 +124,7 @@ def restore(node: Node) -> dict[str, float]:
     assert not process.returncode
     written = time.monotonic()
     node.launch().wait_ready(PATIENCE_S)
-    return {"restore_seconds": written - began, "restore_mb": peak, "start_seconds": time.monotonic() - written, "start_mb": peak_mb(node.pid)}
+    return f"restore {written - began:.1f} s with {peak:.0f} MB, start {time.monotonic() - written:.1f} s with {peak_mb(node.pid):.0f} MB"
 
 
 def lose(share: float) -> None:
@@ -156,10 +155,7 @@ def lose(share: float) -> None:
         ctl(node, "cluster", "resume-deliveries")
         wait_until("the overdue reminders", lambda: {at for at in delivered if int(at) < kept[-1] - 1000} <= set(values(node, "reminders")), PATIENCE_S, 1)
         repeated = (delivered - before) & set(values(node, "reminders"))
-        figures = {"lost_seconds": (acked[-1] - kept[-1]) / 1000, **cost, "repeated_deliveries": len(repeated)}
-        print(f"{held} held records and {records / 1e6:g} GB:", ", ".join(f"{name} {value:.1f}" for name, value in figures.items()))
-        for name, value in figures.items():
-            report(f"backup_{held}_{name}", value)
+        print(f"{held} held records and {records / 1e6:g} GB: {(acked[-1] - kept[-1]) / 1000:.1f} s of writes lost, {cost}, {len(repeated)} deliveries repeated")
 
 
 def loss() -> None:

@@ -16,7 +16,6 @@ from collections.abc import Iterator
 
 from bench_brokers import KAFKA_PEER, Chronos, Failed, Kafka
 from bench_machine import say
-from bench_results import report
 
 SCALE = float(os.environ.get("SCALE", "1"))
 ROUNDS = int(os.environ.get("ROUNDS", "3"))
@@ -72,7 +71,6 @@ class Forward:
     """A forward job of the node."""
 
     name = command = "forward"
-    side = "ours"
     flags: tuple[str, ...] = ()
 
     def __init__(self, node, kafka, topic):
@@ -98,14 +96,13 @@ class AtLeastOnce(Forward):
     """A forward job without transactions, which promises what MirrorMaker does."""
 
     name = "forward --at-least-once"
-    side = "at-least-once"
     flags = ("--at-least-once",)
 
 
 class EarlierWorker:
     """A worker of the build BEFORE_BIN."""
 
-    name, side = "forward of the earlier build", "before"
+    name = "forward of the earlier build"
 
     def __init__(self, node: Chronos, kafka: Kafka, topic: str) -> None:
         program = pathlib.Path(os.environ["BEFORE_BIN"]).with_name("chronosctl")
@@ -124,7 +121,7 @@ class EarlierWorker:
 class Mirror:
     """MirrorMaker 2 with its defaults: at least once."""
 
-    name, side = "MirrorMaker 2", "mirror"
+    name = "MirrorMaker 2"
 
     def __init__(self, node, kafka, topic):
         self.folder = kafka.folder
@@ -204,11 +201,7 @@ def forward_backlog(node: Chronos, kafka: Kafka, forwarder: Forwarder, topic: st
     return rate, cost
 
 
-# Each measure has the rows of its two figures, with their units.
-MEASURES = {
-    "lateness": (lateness, {"forward_p50": "p50 ms", "forward_p99": "p99 ms"}),
-    "speed": (speed, {"forward_rate": "records/s", "forward_cpu": "CPU-s per million"}),
-}
+MEASURES = {"lateness": (lateness, ("p50 ms", "p99 ms")), "speed": (speed, ("records/s", "CPU-s per million"))}
 
 
 def main(wanted):
@@ -219,9 +212,7 @@ def main(wanted):
         with Chronos(folder / "bench-forward-node", []) as node, Kafka(folder / "bench-forward-kafka", []) as kafka:
             for forwarder, result in measure(node, kafka):
                 results.setdefault(forwarder, []).append(result)
-                for row, value in zip(units, result, strict=True):
-                    report(row, value, forwarder.side)
-        for number, unit in enumerate(units.values()):
+        for number, unit in enumerate(units):
             medians = {which: statistics.median(run[number] for run in runs) for which, runs in results.items()}
             theirs = medians.pop(Mirror)
             for which, ours in medians.items():

@@ -32,10 +32,7 @@ SETUP = re.compile(r"(?<=<!-- setup -->).*?(?=<!-- /setup -->)")
 SETUP_FILE = "setup.txt"
 RATIO = "ratio"
 # The title of a column, and its side in the results.
-SIDES = {
-    "ChronosDB": "ours", "Kafka": "peer", "Redis": "redis", "NATS": "nats", "MirrorMaker 2": "mirror",
-    "three nodes": "ours", "one node": "one", "floor": "floor", "at least once": "at-least-once",
-}
+SIDES = {"ChronosDB": "ours", "Kafka": "peer", "Redis": "redis", "NATS": "nats"}
 NOT_MEASURED = "–"
 
 # The figures of one row: for each side, the value of each round.

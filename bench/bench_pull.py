@@ -9,12 +9,9 @@ import time
 from bench_brokers import Chronos, Kafka
 from bench_forward import ROUNDS, SCALE, Forward, Mirror, cpu_seconds, create_topic, end_offsets, wait_until
 from bench_machine import say
-from bench_results import report
 from confluent_kafka import TopicPartition
 
 from harness.clients import consumer, producer
-
-UNITS = {"pull_rate": "records/s", "pull_cpu": "CPU-s per million", "pull_all_cpu": "with the node", "pull_p50": "cancel p50 ms", "pull_p99": "cancel p99 ms"}
 
 
 class Pull(Forward):
@@ -70,9 +67,7 @@ def main() -> None:
                 # The first round warms both JVMs.
                 rounds = [backlog(node, kafka, topic, copier.pid) for _ in range(1 + ROUNDS)][1:]
                 results.append([*map(statistics.median, zip(*rounds, strict=True)), *cancels(node, kafka, topic)])
-    for (row, unit), ours, theirs in zip(UNITS.items(), *results, strict=True):
-        report(row, ours, Pull.side)
-        report(row, theirs, MirrorToNode.side)
+    for unit, ours, theirs in zip(["records/s", "CPU-s per million", "with the node", "cancel p50 ms", "cancel p99 ms"], *results, strict=True):
         say(f"{unit}: pull job {ours:,.1f}, MirrorMaker 2 {theirs:,.1f}, ratio {ours / theirs:.2f}")
 
 

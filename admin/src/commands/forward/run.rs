@@ -8,10 +8,11 @@ use admin_client::{
     kafka,
     key_value::key_value,
     target::Target,
-    wire::Cluster,
+    wire::{self, Cluster},
 };
 use anyhow::{Context, bail, ensure};
 use clap::Args;
+use common::header_aliases::Alias;
 use output::Format;
 use proto::admin::v1 as pb;
 use security::client_settings::PARTITIONER;
@@ -30,6 +31,8 @@ use crate::{
     },
     stop_requests::StopRequests,
 };
+
+const HEADER_ALIASES: &str = "schedule.header.aliases";
 
 /// The options of `chronosctl forward run`.
 #[derive(Debug, Args)]
@@ -93,6 +96,12 @@ pub(super) async fn run(
         .topics(&args.topics.iter().cloned().collect())
         .await?;
     let cluster_id = cluster.id().to_owned();
+    // A job of the node comes with the aliases, and --all-records needs none.
+    let header_aliases = if args.to.is_some() && !args.all_records {
+        header_aliases(&mut cluster).await
+    } else {
+        Vec::new()
+    };
     drop(cluster);
     let mut stop = StopRequests::new(args.until_input_ends)?;
     let name = args.job.clone().unwrap_or_else(|| "default".to_owned());
@@ -110,6 +119,7 @@ pub(super) async fn run(
             )?;
             // The node says which topics match.
             settings.topics.clear();
+            settings.routing.header_aliases = defined.header_aliases.clone();
             Ok(work(settings, &options, format))
         };
         return worker::run_job(&admin, (Direction::Forward, &name), &mut stop, &work_of).await;
@@ -119,8 +129,8 @@ pub(super) async fn run(
         "--progress-file needs --at-least-once; otherwise the target stores the progress"
     );
     let options = args.options();
-    let settings = settings(&options, bootstrap, cluster_id, job, args.progress_file)?;
-
+    let mut settings = settings(&options, bootstrap, cluster_id, job, args.progress_file)?;
+    settings.routing.header_aliases = header_aliases;
     settings.check()?;
     let assignment = Assignment {
         topics: settings.topics.iter().cloned().collect(),
@@ -139,6 +149,26 @@ pub(super) async fn run(
     )
     .await?;
     Ok(ExitCode::SUCCESS)
+}
+
+/// Returns the names in `schedule.header.aliases` of the first node that shows them. Warns if none does.
+async fn header_aliases(cluster: &mut Cluster) -> Vec<String> {
+    for node in cluster.brokers() {
+        if let Some(aliases) = header_aliases_of(cluster, node).await {
+            return aliases.into_iter().map(|alias| alias.name).collect();
+        }
+    }
+    output::warn(&format!(
+        "cannot read the setting {HEADER_ALIASES}, which needs DescribeConfigs on the cluster; records with such a header are forwarded only if the node has held them"
+    ));
+    Vec::new()
+}
+
+async fn header_aliases_of(cluster: &mut Cluster, node: i32) -> Option<Vec<Alias>> {
+    let request = wire::settings_request(wire::BROKER, &node.to_string(), Some(HEADER_ALIASES));
+    let response = cluster.broker(node).await.ok()?.ask(&request).await.ok()?;
+    let setting = response.results.first()?.configs.first()?;
+    Alias::list(setting.value.as_deref().unwrap_or_default()).ok()
 }
 
 impl RunArgs {
@@ -187,6 +217,7 @@ fn settings(
             prefix: options.topic_prefix.clone(),
             all_records: options.all_records,
             has_partitioner: options.client_settings.contains_key(PARTITIONER),
+            header_aliases: Vec::new(),
         },
         client: ClientSettings::read(&client, |name| std::env::var(name).ok())?,
         dead_letter_topic: Some(dead_letter_topic).filter(|topic| !topic.is_empty()),

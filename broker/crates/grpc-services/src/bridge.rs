@@ -33,7 +33,15 @@ impl Service {
     async fn job(&self, id: String) -> Result<Option<pb::ForwardJob>, Status> {
         let jobs = self.broker.bridge_jobs.clone();
         let job = run_blocking(move || jobs.get(&id)).await?;
-        Ok(Some(to_proto(&job.map_err(|error| to_status(&error))?)))
+        let job = job.map_err(|error| to_status(&error))?;
+        Ok(Some(to_proto(&job, self.header_aliases())))
+    }
+
+    /// Returns the names of the headers of other schedulers that set a due time.
+    fn header_aliases(&self) -> Vec<String> {
+        let config = self.broker.config.get();
+        let aliases = config.schedule_header_aliases.iter();
+        aliases.map(|alias| alias.name.clone()).collect()
     }
 
     /// Returns the job, and the id of its new request.
@@ -119,7 +127,7 @@ impl pb::forward_service_server::ForwardService for Service {
             jobs.iter()
                 .filter(|status| status.job.options.pull.is_some() == request.pull),
             |status| status.job.id.clone(),
-            to_proto,
+            |status| to_proto(status, self.header_aliases()),
             (request.page_size, &request.page_token),
             b"",
         )?;
@@ -224,8 +232,7 @@ impl pb::pull_service_server::PullService for Service {
         let options = read_pull(options.unwrap_or_default());
         let state = self.broker.bridge_jobs.pull_state(&job_id, &options);
         let state = state.map_err(|error| to_status(&error))?;
-        let aliases = Arc::clone(&self.broker.config.get().schedule_header_aliases);
-        let names = aliases.iter().map(|alias| alias.name.clone()).collect();
+        let names = self.header_aliases();
         Ok(Response::new(pb::GetPullStateResponse {
             header_aliases: Some(pb::HeaderAliases { names }),
             version: state.version,

@@ -23,6 +23,8 @@ pub struct Routing {
     pub all_records: bool,
     /// Whether the user has chosen a partitioner, so that the key always decides.
     pub has_partitioner: bool,
+    /// The names in the node's `schedule.header.aliases`: further headers that set a due time.
+    pub header_aliases: Vec<String>,
 }
 
 /// The decision for a record.
@@ -77,10 +79,7 @@ impl Routing {
             match std::str::from_utf8(name).unwrap_or_default() {
                 SCHEDULE_ID => has_delivery_time = true,
                 // The record was already due when it was produced, so that the node did not hold it.
-                DELIVER_AT | DELIVER_AFTER | DELIVER_SPREAD | SCHEDULER_EPOCH => {
-                    has_delivery_time |= value.is_some();
-                }
-
+                name if self.sets_due_time(name) => has_delivery_time |= value.is_some(),
                 // The last one counts, as for all headers of ChronosDB.
                 TARGET_TOPIC | SCHEDULER_TARGET_TOPIC => target = value.or(target),
                 SCHEDULER_TARGET_KEY => key = value.or(key),
@@ -101,6 +100,11 @@ impl Routing {
             return Route::Refuse(why);
         }
         Route::To(topic, key)
+    }
+
+    fn sets_due_time(&self, header: &str) -> bool {
+        [DELIVER_AT, DELIVER_AFTER, DELIVER_SPREAD, SCHEDULER_EPOCH].contains(&header)
+            || self.header_aliases.iter().any(|alias| alias == header)
     }
 }
 
@@ -187,11 +191,16 @@ mod tests {
 
     #[test]
     fn records_that_were_produced_too_late_to_be_held_are_forwarded() {
-        let route = |value| {
-            let headers = headers(&[(DELIVER_AT, value)]);
-            Routing::default().route("t", headers) == Route::To("t", None)
+        let routing = Routing {
+            header_aliases: vec!["x-at".into()],
+            ..Routing::default()
         };
-        assert!(route(Some("1")) && !route(None));
+        let route = |name, value| routing.route("t", headers(&[(name, value)]));
+        for name in [DELIVER_AT, "x-at"] {
+            assert_eq!(route(name, Some("1")), Route::To("t", None), "{name}");
+            assert_eq!(route(name, None), Route::Skip, "{name}");
+        }
+        assert_eq!(route("x-other", Some("1")), Route::Skip);
     }
 
     #[test]
@@ -199,7 +208,7 @@ mod tests {
         let routing = Routing {
             prefix: "p.".into(),
             all_records: true,
-            has_partitioner: false,
+            ..Routing::default()
         };
         let topic = routing.topic("t");
         assert_eq!(topic, "p.t");

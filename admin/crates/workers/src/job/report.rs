@@ -30,7 +30,7 @@ pub enum End {
     Deleted,
     /// Another worker has started for the job.
     Replaced,
-    /// The job has other options.
+    /// The job has other options, or the node has other header aliases.
     Changed,
     /// The node refuses the login or the permissions of the worker, which would not learn of a pause or a stop.
     Refused,
@@ -149,7 +149,7 @@ impl Reporter {
 
     /// Tells the worker what the node assigns to it.
     fn adopt(&self, job: &pb::ForwardJob) -> Option<End> {
-        if job.options != self.job.options {
+        if job.options != self.job.options || job.header_aliases != self.job.header_aliases {
             return Some(End::Changed);
         }
         let assignment = Assignment::of_job(job);

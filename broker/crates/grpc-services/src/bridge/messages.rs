@@ -114,7 +114,7 @@ fn options_to_proto(options: &ForwardOptions) -> pb::ForwardJobOptions {
     }
 }
 
-pub(super) fn to_proto(status: &JobStatus) -> pb::ForwardJob {
+pub(super) fn to_proto(status: &JobStatus, header_aliases: Vec<String>) -> pb::ForwardJob {
     let job = &status.job;
     let state = if job.is_paused {
         pb::ForwardJobState::Paused
@@ -160,6 +160,7 @@ pub(super) fn to_proto(status: &JobStatus) -> pb::ForwardJob {
         retained_bytes: conversions::to_i64(status.retained_bytes),
         partitions: partitions.collect(),
         lag,
+        header_aliases,
     }
 }
 

@@ -43,7 +43,7 @@ impl<'r> Keys<'r> {
                 .map(|options| options.topic_prefix.clone())
                 .unwrap_or_default(),
             all_records: true,
-            has_partitioner: false,
+            ..Routing::default()
         };
         let default = routing.topic(&session.settings.pull.topic);
         let mut keys = Self {

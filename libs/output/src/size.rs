@@ -1,4 +1,15 @@
-//! Shows sizes to people, and reads rates as they type them.
+//! Shows counts and sizes to people, and reads rates as they type them.
+
+/// Returns a number with separators: `1,234,567`.
+pub fn count(number: impl TryInto<i64>) -> String {
+    let number = number.try_into().unwrap_or(i64::MAX);
+    let mut text = number.to_string();
+    let digits = number.unsigned_abs().to_string().len();
+    for group in 1..=(digits - 1) / 3 {
+        text.insert(text.len() + 1 - 4 * group, ',');
+    }
+    text
+}
 
 /// Returns at most three digits, and the unit that fits them.
 pub fn scaled(mut amount: f64, units: [&str; 5]) -> String {

@@ -1,8 +1,9 @@
 //! The page of sizes and counts. Its text is the template `sizes.md.in`, in which the path of a constant in braces stands for its value.
 
-use std::{fmt::Display, time::Duration};
+use std::time::Duration;
 
 use anyhow::{bail, ensure};
+use output::size::count;
 
 use super::MADE;
 
@@ -125,17 +126,6 @@ fn fill(template: &str, values: &[Value]) -> anyhow::Result<String> {
     Ok(page)
 }
 
-/// Shows a number that is not negative, with commas between its thousands.
-fn count(number: impl Display) -> String {
-    let mut text = number.to_string();
-    let mut end = text.len();
-    while end > 3 {
-        end -= 3;
-        text.insert(end, ',');
-    }
-    text
-}
-
 /// Shows a size exactly, in the largest unit that divides it.
 fn bytes(size: impl TryInto<u64>) -> String {
     let size = size.try_into().unwrap_or(u64::MAX);
@@ -182,8 +172,6 @@ mod tests {
 
     #[test]
     fn numbers_are_shown_exactly() {
-        assert_eq!(count(100), "100");
-        assert_eq!(count(1_000_000), "1,000,000");
         assert_eq!(bytes(16 << 20), "16 MiB");
         assert_eq!(bytes(1_536 << 10), "1,536 KiB");
         assert_eq!(bytes(12_000), "12,000 bytes");

@@ -1,18 +1,7 @@
 //! Formats numbers for people.
 
 use output::size::scaled;
-pub(crate) use output::size::{bytes, float};
-
-/// Returns a number with separators: `1,234,567`.
-pub(crate) fn count(number: impl TryInto<i64>) -> String {
-    let number = number.try_into().unwrap_or(i64::MAX);
-    let mut text = number.to_string();
-    let digits = number.unsigned_abs().to_string().len();
-    for group in 1..=(digits - 1) / 3 {
-        text.insert(text.len() + 1 - 4 * group, ',');
-    }
-    text
-}
+pub(crate) use output::size::{bytes, count, float};
 
 /// Returns a number with its noun: `1 record`, `2 records`.
 pub(crate) fn counted(number: impl TryInto<i64>, noun: &str) -> String {

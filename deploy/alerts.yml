@@ -412,7 +412,7 @@ groups:
         labels: { severity: warn }
         annotations:
           summary: "dead letters of a share group cannot be written"
-          description: "`chronosctl group describe` shows why. The dead letters are kept until the cause is fixed. docs/troubleshooting.md#chronosdeadletterswait"
+          description: "`chronosctl group describe` shows why. Fix the cause before retention removes the waiting records. docs/troubleshooting.md#chronosdeadletterswait"
       - alert: ChronosShareGroupFull
         expr: chronos_share_full_partitions > 0
         for: 5m

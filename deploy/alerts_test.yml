@@ -1012,7 +1012,7 @@ tests:
           - exp_labels: { severity: "warn", instance: "n1:9644" }
             exp_annotations:
               summary: "dead letters of a share group cannot be written"
-              description: "`chronosctl group describe` shows why. The dead letters are kept until the cause is fixed. docs/troubleshooting.md#chronosdeadletterswait"
+              description: "`chronosctl group describe` shows why. Fix the cause before retention removes the waiting records. docs/troubleshooting.md#chronosdeadletterswait"
   # ChronosShareGroupFull fires if a partition has been full for five minutes.
   - interval: 1m
     input_series:

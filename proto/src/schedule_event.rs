@@ -3,7 +3,7 @@
 use crate::{admin::v1 as pb, time::millis};
 
 /// The meaning of a history without events.
-pub const NO_EVENTS: &str = "the log has no event for this record; check the topic and the key. Duplicates and records without a due time leave no event";
+pub const NO_EVENTS: &str = "the log has no event for this record; check the topic and the key. Duplicates, records without a due time, and records that were cancelled in their own batch leave no event";
 
 /// Returns the warning for a history whose log is complete only from this time on.
 pub fn incomplete_before(time: &str) -> String {

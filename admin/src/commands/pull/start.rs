@@ -57,7 +57,7 @@ pub struct StartArgs {
     /// Where a job without progress begins: latest, earliest, epoch milliseconds, RFC 3339 with offset, or -10m from now [default: latest]
     #[arg(long, value_name = "POSITION", allow_hyphen_values = true, value_parser = position)]
     start: Option<i64>,
-    /// What to do with records that were due before the job was created; required unless --start is latest
+    /// Action for records that were due before the job was created; required unless --start is latest
     #[arg(long, value_name = "ACTION", value_parser = ["deliver", "drop"])]
     overdue: Option<String>,
     /// Delay of records that have no due time of their own, such as 10m [default: the topic's chronos.deliver.after.ms]

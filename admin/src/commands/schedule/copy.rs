@@ -50,7 +50,7 @@ pub struct CopyArgs {
     /// File with the TLS and SASL settings for the source, like --command-config
     #[arg(long, value_name = "FILE", requires = "source")]
     source_config: Option<PathBuf>,
-    /// What to do with records whose due time has passed [default: leave them out, and fail]
+    /// Action for records whose due time has passed [default: leave them out, and fail]
     #[arg(long, value_name = "ACTION")]
     overdue: Option<Overdue>,
     /// Count the records, and copy nothing

@@ -85,7 +85,7 @@ pub struct ProducerInfo {
     pub transaction_start: Option<Offset>,
 }
 
-/// What to do with a batch.
+/// The decision about a batch.
 #[derive(Debug)]
 pub(crate) enum Verdict {
     Append,

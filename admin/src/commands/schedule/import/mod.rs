@@ -47,7 +47,7 @@ pub struct ImportArgs {
     /// Choose the partition of each key as this client does [default: that of the exported topic, or else java]
     #[arg(long, value_name = "CLIENT", value_parser = partitioner_parser())]
     partitioner: Option<Partitioner>,
-    /// What to do with records whose due time has passed [default: leave them out, and fail]
+    /// Action for records whose due time has passed [default: leave them out, and fail]
     #[arg(long, value_name = "ACTION")]
     overdue: Option<Overdue>,
     /// Import records even if an earlier import had them, for example after you have cancelled a wrong import. Choose a new label, and give the same label if you repeat this import

@@ -43,7 +43,7 @@ pub struct RestoreArgs {
     /// Restore only the held records; delivered records are left out, even if a group had not finished them
     #[arg(long)]
     pub(super) held_only: bool,
-    /// What to do with held records whose due time has passed
+    /// Action for held records whose due time has passed
     #[arg(long, value_name = "ACTION", default_value = "deliver")]
     pub(super) overdue: Overdue,
     /// A folder with space for the topic and the state of the groups [default: the folder for temporary files]

@@ -62,7 +62,7 @@ pub(super) const KEYS: [Key; 15] = [
         "pull.overdue",
         Kind::Text,
         "",
-        "What to do with records that were due before the job began: deliver or drop. Required unless the start is latest.",
+        "Action for records that were due before the job began: deliver or drop. Required unless the start is latest.",
     ),
     key(
         "pull.after.ms",

@@ -102,7 +102,7 @@ fn field_rows() -> String {
     ] {
         for (limit, fields) in table {
             let fields = fields.join("`, `");
-            let limit = count(limit);
+            let limit = count(*limit);
             rows.push(format!("| `{fields}` | {limit} {unit} |"));
         }
     }

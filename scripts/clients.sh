@@ -35,8 +35,6 @@ make_outbox() { jars "$outbox" "$1"; }
 make_spring() { jars "$ecosystem/spring" "$1"; }
 make_flink() { jars "$ecosystem/flink" "$1"; }
 make_spark() { jars "$ecosystem/spark" "$1"; }
-# Debian's package would start a server when it is installed, so it is only unpacked.
-make_prometheus() { (cd "$1" && apt-get download -qq prometheus && dpkg -x prometheus_*.deb . && rm prometheus_*.deb); }
 make_registry() {
   python_of "$ecosystem/registry/requirements.txt" "$1"
   go build -C "$ecosystem/registry" -o "$1/registry" .
@@ -91,10 +89,9 @@ prepare outbox "java mvn" "$outbox/pom.xml"
 
 if [ "${1:-}" = ecosystem ]; then
   shift
-  (( $# )) || set -- scaling schema-registry flink spark
+  (( $# )) || set -- schema-registry flink spark
   for name; do
     case $name in
-      scaling) prepare prometheus "apt-get dpkg" /etc/debian_version ;;
       schema-registry) prepare registry "python3 go" "$ecosystem/registry" ;;
       flink | spark) prepare "$name" "javac mvn" "$ecosystem/$name/pom.xml" ;;
     esac

@@ -1,6 +1,5 @@
 """Gives each test a Prometheus."""
 
-import shutil
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -8,7 +7,7 @@ import pytest
 
 from harness.addresses import free_network
 from harness.disks import SmallDisk
-from harness.environment import INSTALLED
+from harness.environment import prometheus_program
 from harness.needs import need_programs
 from harness.node import Node
 
@@ -19,10 +18,8 @@ from .steps import DISK_BYTES, SETTINGS
 @pytest.fixture
 def prometheus(request: pytest.FixtureRequest, scratch: Path) -> Iterator[Prometheus]:
     """Runs a Prometheus without targets."""
-    program = shutil.which("prometheus") or shutil.which(INSTALLED / "prometheus")
-    assert program, "prometheus is missing: run scripts/packages.sh tests"
     need_programs("strace")
-    server = Prometheus(program, scratch)
+    server = Prometheus(prometheus_program(), scratch)
     server.start()
     yield server
     request.node.user_properties.append(("alerts", server.rows))

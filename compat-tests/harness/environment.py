@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import shutil
 import sys
 from pathlib import Path
 
@@ -35,3 +36,10 @@ def binary() -> str:
 def chronosctl() -> str:
     """Returns the path of the chronosctl beside the node."""
     return str(Path(binary()).with_name("chronosctl"))
+
+
+def prometheus_program() -> str:
+    """Returns the path of Prometheus: the one on the PATH, or the one that scripts/packages.sh has unpacked."""
+    program = shutil.which("prometheus") or shutil.which(INSTALLED / "prometheus")
+    assert program, "prometheus is missing: run scripts/packages.sh tests"
+    return program

@@ -9,8 +9,9 @@ import urllib.request
 
 from ecosystem import records
 from ecosystem.guide import Guide
-from ecosystem.trial import Failed, Trial, installed
+from ecosystem.trial import Failed, Trial
 from harness.addresses import free_port
+from harness.environment import prometheus_program
 from harness.processes import run as output_of
 
 HELD = 1000
@@ -19,7 +20,7 @@ SHOWS = f"0 with {HELD} held records, 1 when one behind them is due, 0 when it i
 
 def version() -> str:
     """Returns the version of Prometheus."""
-    return re.findall(r"version ([\d.]+)", output_of(installed("prometheus/usr/bin/prometheus"), "--version"))[0]
+    return re.findall(r"version ([\d.]+)", output_of(prometheus_program(), "--version"))[0]
 
 
 def run(trial: Trial) -> None:
@@ -28,7 +29,7 @@ def run(trial: Trial) -> None:
     [query] = re.findall(r"query: (.*)", guide.block("yaml"))
     scrape = {"job_name": "chronosdb", "scrape_interval": "2s", "static_configs": [{"targets": [node.http for node in brokers.nodes]}]}
     settings = trial.write("prometheus.yml", json.dumps({"scrape_configs": [scrape]}))
-    trial.start("prometheus", [installed("prometheus/usr/bin/prometheus"), f"--config.file={settings}", f"--web.listen-address={address}", "--storage.tsdb.path=tsdb"])
+    trial.start("prometheus", [prometheus_program(), f"--config.file={settings}", f"--web.listen-address={address}", "--storage.tsdb.path=tsdb"])
 
     def ask(expression: str) -> int:
         with urllib.request.urlopen(f"http://{address}/api/v1/query?{urllib.parse.urlencode({'query': expression})}", timeout=30) as response:

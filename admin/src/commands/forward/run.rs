@@ -119,7 +119,8 @@ pub(super) async fn run(
             )?;
             // The node says which topics match.
             settings.topics.clear();
-            settings.routing.header_aliases = defined.header_aliases.clone();
+            let aliases = &mut settings.routing.header_aliases;
+            aliases.clone_from(&defined.header_aliases);
             Ok(work(settings, &options, format))
         };
         return worker::run_job(&admin, (Direction::Forward, &name), &mut stop, &work_of).await;

@@ -88,7 +88,7 @@ mod tests {
         let (mut client, mut reader) = duplex(4_096);
         let client = tokio::spawn(async move {
             client.write_all(&vec![0; sent]).await.unwrap();
-            Some(client).filter(|_| !closes)
+            (!closes).then_some(client)
         });
         let (mut buffer, hung_up) = (BytesMut::new(), CancellationToken::new());
         let ahead = ReadAhead {

@@ -25,10 +25,7 @@ fn commands() -> String {
     let mut page = format!("{MADE}# chronosctl\n\n");
     let mut root = Cli::command();
     root.build();
-    let about = root
-        .get_about()
-        .map(ToString::to_string)
-        .unwrap_or_default();
+    let about = root.get_about().map_or_default(ToString::to_string);
     let _ = writeln!(
         page,
         "{about}.\n\nExit codes: 0 done, 1 failed, 2 wrong usage. Errors go to standard error.\n\n## Global options\n"
@@ -49,7 +46,7 @@ fn describe(page: &mut String, command: &Command, above: &str, depth: usize) {
     }
     let name = format!("{above} {}", command.get_name());
     let about = command.get_long_about().or_else(|| command.get_about());
-    let about = about.map(ToString::to_string).unwrap_or_default();
+    let about = about.map_or_default(ToString::to_string);
     let _ = writeln!(
         page,
         "\n{} `{name}`\n\n{}.\n",
@@ -71,7 +68,7 @@ fn options<'a>(page: &mut String, arguments: impl Iterator<Item = &'a Arg>) {
         if ["help", "version"].contains(&arg.get_id().as_str()) {
             continue;
         }
-        let help = arg.get_help().map(ToString::to_string).unwrap_or_default();
+        let help = arg.get_help().map_or_default(ToString::to_string);
         let _ = writeln!(page, "- `{}`: {help}{}", shown(arg), facts(arg));
     }
 }

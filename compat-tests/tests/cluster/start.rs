@@ -65,10 +65,7 @@ async fn waits_for(node: &Broker, text: &str) {
     let reason = tool::eventually(TIMEOUT, || {
         let (_, page) = tool::http_get(&node.http, "/readyz")?;
         let page: Value = serde_json::from_str(&page)?;
-        let reasons = page
-            .get("reasons")
-            .map(Value::to_string)
-            .unwrap_or_default();
+        let reasons = page.get("reasons").map_or_default(Value::to_string);
         anyhow::ensure!(reasons.contains(text), "{text:?} is not in {reasons}");
         Ok(())
     });

@@ -168,7 +168,7 @@ async fn describe(broker: &Broker, admin: &Admin, name: &str) -> anyhow::Result<
     Ok(Some(Topic {
         partitions: topic.partitions().len(),
         setting,
-        value: records.first().map(|r| r.value.clone()).unwrap_or_default(),
+        value: records.first().map_or_default(|r| r.value.clone()),
     }))
 }
 

@@ -118,7 +118,10 @@ pub fn run(data: &[u8]) {
 
 fn seal(path: &Path, file: &mut [u8]) {
     if path.extension() == Some("runs".as_ref()) {
-        file.chunks_exact_mut(BLOCK).for_each(seal_block);
+        let (blocks, _) = file.as_chunks_mut::<BLOCK>();
+        for block in blocks {
+            seal_block(block);
+        }
     } else {
         seal_manifest(file);
     }

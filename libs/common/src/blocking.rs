@@ -80,7 +80,7 @@ impl SlowWork {
         } else {
             // The update fails if the count is zero already.
             let _ = (self.fast_calls_missing)
-                .fetch_update(Relaxed, Relaxed, |calls| calls.checked_sub(1));
+                .try_update(Relaxed, Relaxed, |calls| calls.checked_sub(1));
         }
     }
 }

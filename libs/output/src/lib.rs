@@ -111,7 +111,7 @@ pub fn local_time(ms: i64) -> String {
     Timestamp::from_millisecond(ms).map_or_else(
         |_| ms.to_string(),
         |at| {
-            at.to_zoned(TimeZone::system())
+            at.to_zoned_datetime(TimeZone::system())
                 .strftime("%Y-%m-%d %H:%M:%S%.3f %Z")
                 .to_string()
         },
@@ -154,8 +154,7 @@ fn table(objects: &[Value]) -> Table {
     let columns: Vec<&String> = objects
         .first()
         .and_then(Value::as_object)
-        .map(|first| first.keys().collect())
-        .unwrap_or_default();
+        .map_or_default(|first| first.keys().collect());
     let mut table = plain();
     table.set_header(columns.iter().map(|c| c.replace('_', " ")));
     for object in objects {

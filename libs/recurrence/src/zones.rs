@@ -47,13 +47,13 @@ impl Zones {
         let version = line.and_then(|line| line.split_whitespace().last());
         let version =
             version.ok_or("the folder lacks tzdata.zi or +VERSION, which name its release")?;
-        Ok(Self::new(database, Some(version)))
+        Ok(Self::new(database, version))
     }
 
-    fn new(database: TimeZoneDatabase, version: Option<&str>) -> Self {
+    fn new(database: TimeZoneDatabase, version: &str) -> Self {
         Self(Arc::new(Data {
             database,
-            version: version.unwrap_or_default().to_owned(),
+            version: version.to_owned(),
             rules: Mutex::default(),
         }))
     }

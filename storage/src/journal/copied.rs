@@ -18,7 +18,7 @@ pub(super) const PIECE_LEN: usize = 12;
 pub(super) struct Copied<'a> {
     /// Number of all bytes.
     len: u32,
-    pieces: &'a [u8],
+    pieces: &'a [[u8; PIECE_LEN]],
     own: &'a [u8],
 }
 
@@ -31,7 +31,8 @@ struct Piece {
 }
 
 impl Piece {
-    fn read(mut bytes: &[u8]) -> Self {
+    fn read(bytes: &[u8; PIECE_LEN]) -> Self {
+        let mut bytes = bytes.as_slice();
         Self {
             own_before: bytes.get_u32() as usize,
             len: bytes.get_u32() as usize,
@@ -87,8 +88,9 @@ impl<'a> Copied<'a> {
         let len = rest.get_u32();
         let count = rest.get_u32() as usize;
         let (pieces, after) = rest.split_at_checked(count.checked_mul(PIECE_LEN)?)?;
+        let (pieces, _) = pieces.as_chunks();
         let (mut named, mut own_between) = (0usize, 0usize);
-        for piece in pieces.chunks_exact(PIECE_LEN).map(Piece::read) {
+        for piece in pieces.iter().map(Piece::read) {
             named = named.checked_add(piece.len)?;
             own_between = own_between.checked_add(piece.own_before)?;
         }
@@ -109,7 +111,7 @@ impl<'a> Copied<'a> {
     /// Whether `all` can be the bytes of this entry: the new bytes are equal, and the length matches.
     pub(super) fn fits(&self, all: &[u8]) -> bool {
         let (mut all, mut own) = (all, self.own);
-        for piece in self.pieces.chunks_exact(PIECE_LEN).map(Piece::read) {
+        for piece in self.pieces.iter().map(Piece::read) {
             let (before, after) = own.split_at(piece.own_before);
             let rest = all.strip_prefix(before);
             let Some(rest) = rest.and_then(|rest| rest.get(piece.len..)) else {
@@ -129,7 +131,7 @@ impl<'a> Copied<'a> {
     ) -> io::Result<Vec<u8>> {
         let mut out = Vec::with_capacity(self.len as usize);
         let mut own = self.own;
-        for piece in self.pieces.chunks_exact(PIECE_LEN).map(Piece::read) {
+        for piece in self.pieces.iter().map(Piece::read) {
             let (before, after) = own.split_at(piece.own_before);
             out.extend_from_slice(before);
             own = after;

@@ -156,8 +156,8 @@ fn end_of(log: &[u8]) -> End {
 /// Returns whether a whole sector of `log[from..to]` is zeros: it never reached the disk.
 fn has_lost_sector(log: &[u8], from: usize, to: usize) -> bool {
     let sectors = log.get(from.next_multiple_of(SECTOR_LEN)..to);
-    let mut sectors = sectors.unwrap_or_default().chunks_exact(SECTOR_LEN);
-    sectors.any(|sector| sector.iter().all(|byte| *byte == 0))
+    let (sectors, _) = sectors.unwrap_or_default().as_chunks::<SECTOR_LEN>();
+    sectors.contains(&[0; SECTOR_LEN])
 }
 
 /// Returns the type of the fragment at the beginning of `rest`, and its length with the header; `None` where its checksum does not fit.

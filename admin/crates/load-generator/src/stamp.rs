@@ -21,8 +21,9 @@ impl Stamp {
     /// Writes the stamp over the first bytes of a value.
     pub(super) fn write(self, value: &mut [u8]) {
         let words = [self.run, self.number, self.time];
-        for (place, word) in value.chunks_exact_mut(8).zip(words) {
-            place.copy_from_slice(&word.to_be_bytes());
+        let (places, _) = value.as_chunks_mut();
+        for (place, word) in places.iter_mut().zip(words) {
+            *place = word.to_be_bytes();
         }
     }
 

@@ -150,10 +150,7 @@ async fn is_other_node(address: &Endpoint, node: i32) -> bool {
             .ask(&request)
             .await
     };
-    let results = answer
-        .await
-        .map(|answer| answer.results)
-        .unwrap_or_default();
+    let results = answer.await.map_or_default(|answer| answer.results);
     results
         .iter()
         .any(|result| result.error_code == Kafka::InvalidRequest.code())

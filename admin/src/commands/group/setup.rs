@@ -223,7 +223,7 @@ fn start(rows: &[SettingRow]) -> anyhow::Result<Goal> {
     Ok(match value.strip_prefix("by_duration:") {
         Some(age) => Goal::Time(
             Timestamp::now()
-                .to_zoned(TimeZone::UTC)
+                .to_zoned_datetime(TimeZone::UTC)
                 .saturating_sub(age.parse::<Span>()?)
                 .timestamp()
                 .as_millisecond(),

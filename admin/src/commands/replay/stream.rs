@@ -64,7 +64,7 @@ impl StreamArgs {
             topic: self.range.topic,
             order: order.into(),
             speed: self.speed.unwrap_or_default(),
-            limit: self.limit.map(Into::into).unwrap_or_default(),
+            limit: self.limit.map_or_default(Into::into),
             wait: self.wait,
             include_pending: self.include_pending,
             format: pb::ReplayFormat::Records.into(),

@@ -132,9 +132,7 @@ async fn moment(http: &Endpoint, channel: Option<&Channel>) -> anyhow::Result<Mo
 /// Fetches a page over HTTP. Supports only as much of HTTP/1.1 as the node uses.
 async fn get(http: &Endpoint, path: &str) -> anyhow::Result<String> {
     let authorization = http.login().map(Login::authorization).transpose()?;
-    let authorization = authorization
-        .map(|value| format!("Authorization: {value}\r\n"))
-        .unwrap_or_default();
+    let authorization = authorization.map_or_default(|value| format!("Authorization: {value}\r\n"));
     let request =
         format!("GET {path} HTTP/1.1\r\nHost: {http}\r\n{authorization}Connection: close\r\n\r\n");
     let mut stream = http.connect().await?;

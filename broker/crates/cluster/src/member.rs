@@ -235,8 +235,7 @@ impl ClusterMember {
             registered: self
                 .state
                 .get()
-                .map(|state| registered(&state.metadata.image()))
-                .unwrap_or_default(),
+                .map_or_default(|state| registered(&state.metadata.image())),
         }
     }
 

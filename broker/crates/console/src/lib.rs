@@ -160,9 +160,7 @@ impl Console {
         let client = headers
             .get("x-forwarded-for")
             .and_then(|client| client.to_str().ok());
-        let remark = client
-            .map(|client| format!(", forwarded for {client:.100}"))
-            .unwrap_or_default();
+        let remark = client.map_or_default(|client| format!(", forwarded for {client:.100}"));
         let query = Params::parse(request.uri.query().unwrap_or_default().as_bytes());
         let path = request.uri.path().strip_prefix("/ui/").unwrap_or_default();
         Visit {

@@ -72,10 +72,7 @@ fn cut(
     }
     let next = &page.next_page_token;
     // If schedules were added since the last step, the page may end before the last row that was shown.
-    let shown = shown
-        .filter(|_| rows.is_empty())
-        .map(name_of)
-        .unwrap_or_default();
+    let shown = shown.filter(|_| rows.is_empty()).map_or_default(name_of);
     (!next.is_empty()).then(|| format!("{shown}/{next}"))
 }
 
@@ -150,7 +147,7 @@ mod tests {
                 let behind = Some(first + 10).filter(|behind| *behind < all.len());
                 let mut page = pb::ListSchedulesResponse {
                     schedules: all[first..behind.unwrap_or(all.len())].to_vec(),
-                    next_page_token: behind.map(|at| at.to_string()).unwrap_or_default(),
+                    next_page_token: behind.map_or_default(|at| at.to_string()),
                 };
                 next = cut(&mut page, token, parse(shown).ok().as_ref(), most);
                 assert!(page.schedules.len() <= most);

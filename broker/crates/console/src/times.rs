@@ -1,7 +1,7 @@
 //! Shows and reads times in the zone of the browser. The script stores that zone in a cookie; without it, the zone is UTC.
 
 use jiff::{
-    Timestamp, Zoned,
+    Timestamp, ZonedDateTime,
     civil::DateTime,
     tz::{AmbiguousOffset, TimeZone, TimeZoneDatabase},
 };
@@ -37,11 +37,11 @@ impl Times {
         self.zone.iana_name().unwrap_or("UTC")
     }
 
-    fn zoned(&self, ms: i64) -> Option<Zoned> {
+    fn zoned(&self, ms: i64) -> Option<ZonedDateTime> {
         Some(
             Timestamp::from_millisecond(ms)
                 .ok()?
-                .to_zoned(self.zone.clone()),
+                .to_zoned_datetime(self.zone.clone()),
         )
     }
 
@@ -129,7 +129,7 @@ impl Times {
                 .map_err(|_| refusal);
         };
         let [before, after] = [before, after].map(|offset| {
-            let fixed = Timestamp::UNIX_EPOCH.to_zoned(offset.to_time_zone());
+            let fixed = Timestamp::UNIX_EPOCH.to_zoned_datetime(offset.to_time_zone());
             format!("{local}{}", fixed.strftime("%:z"))
         });
         let zone = self.zone_name();

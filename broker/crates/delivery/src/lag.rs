@@ -55,7 +55,7 @@ impl StateStore {
             let lag = PartitionLag {
                 start: progress.map(|at| at.oldest().0),
                 failures: progress.map_or(0, |at| at.oldest().1),
-                parked: progress.map(|at| at.parked.clone()).unwrap_or_default(),
+                parked: progress.map_or_default(|at| at.parked.clone()),
                 leader_epoch: state.leader_epoch,
                 end: logs.get(&key).map(|log| log.end),
                 unseen: progress

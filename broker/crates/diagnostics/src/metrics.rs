@@ -99,7 +99,7 @@ pub fn scrape(broker: &Broker, groups: &Census) -> Result<Vec<u8>, prometheus::E
     let metrics = &broker.metrics;
     let backup = broker.backups.status();
     metrics.backup.set(
-        backup.map(|backup| backup.age).unwrap_or_default(),
+        backup.map_or_default(|backup| backup.age),
         broker.backups.age_limit(),
     );
     metrics.scrape(logs, groups, &broker.dedup.stats(), &node, &forward)

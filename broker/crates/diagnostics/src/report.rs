@@ -146,9 +146,7 @@ pub fn own(broker: &Broker) -> NodeReport {
         // The registry also counts partitions with a failed log as offline.
         offline_partitions: broker.registry.offline().len(),
         clock_is_off: verdict == Some(ClockVerdict::Wrong),
-        needed_comparisons: member
-            .map(|member| member.needed_comparisons())
-            .unwrap_or_default(),
+        needed_comparisons: member.map_or_default(|member| member.needed_comparisons()),
         clock_doubt: match broker.clock.bounds().agreement {
             Agreement::Unconfirmed => Some(ClockDoubt::Unconfirmed),
             _ => (verdict == Some(ClockVerdict::Disputed)).then_some(ClockDoubt::Disputed),
@@ -157,9 +155,7 @@ pub fn own(broker: &Broker) -> NodeReport {
         // Partitions get a new setting one after the other.
         deliveries_paused: broker.config.get().deliveries_paused
             && all.iter().all(|p| p.is_paused()),
-        links: member
-            .map(|member| member.link_report())
-            .unwrap_or_default(),
+        links: member.map_or_default(|member| member.link_report()),
         level: Level::LATEST,
         shared_settings: file.shared_values(),
         own_settings,
@@ -167,9 +163,7 @@ pub fn own(broker: &Broker) -> NodeReport {
         forward_job: (broker.config.get().forward.job.as_ref()).map(|(id, _)| id.clone()),
         problems: health::problems(broker),
         behind: member.map_or_else(Vec::new, |member| member.replicas_behind()),
-        stalled: member
-            .map(|member| member.stalled_partitions())
-            .unwrap_or_default(),
+        stalled: member.map_or_default(|member| member.stalled_partitions()),
     }
 }
 

@@ -123,7 +123,7 @@ pub(super) async fn respond(
     Ok(pb::ProduceRecordResponse {
         partition,
         offset: answer.base_offset,
-        effect: effect(&answer).map(Effect::name).unwrap_or_default().into(),
+        effect: effect(&answer).map_or_default(Effect::name).into(),
         ..Default::default()
     })
 }

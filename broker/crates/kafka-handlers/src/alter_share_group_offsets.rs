@@ -35,7 +35,7 @@ pub(super) async fn handle(
     let (image, mut offsets) = (broker.metadata.image(), BTreeMap::new());
     let results = request.topics.into_iter().map(|wanted| {
         let topic = lookup::topic_by_name(&image, (&caller, Operation::Read), &wanted.topic_name);
-        let id = topic.map(|topic| topic.id).unwrap_or_default();
+        let id = topic.map_or_default(|topic| topic.id);
         let partitions = wanted.partitions.iter().map(|partition| {
             let index = partition.partition_index;
             let found = topic.and_then(|topic| lookup::is_there(topic, index));

@@ -20,12 +20,12 @@ pub(super) fn commit(
     metadata: Option<&StrBytes>,
 ) -> (i32, Commit) {
     let commit = Commit {
-        topic: topic.map(|topic| topic.name.clone()).unwrap_or_default(),
-        topic_id: topic.map(|topic| topic.id).unwrap_or_default(),
+        topic: topic.map_or_default(|topic| topic.name.clone()),
+        topic_id: topic.map_or_default(|topic| topic.id),
         partition,
         offset,
         leader_epoch,
-        metadata: metadata.map(ToString::to_string).unwrap_or_default(),
+        metadata: metadata.map_or_default(ToString::to_string),
     };
     (partition, commit)
 }

@@ -61,11 +61,7 @@ impl Config {
             ("authorizer.class.name".into(), authorizer.into()),
             (
                 "backup.url".into(),
-                self.backup
-                    .url
-                    .as_ref()
-                    .map(ToString::to_string)
-                    .unwrap_or_default(),
+                self.backup.url.as_ref().map_or_default(ToString::to_string),
             ),
             (
                 "allow.everyone.if.no.acl.found".into(),

@@ -24,10 +24,7 @@ pub(super) fn set_hook() {
             why = panic.payload_as_str(),
             backtrace = is_captured.then(|| tracing::field::display(&backtrace)),
             "a thread has panicked at {}",
-            panic
-                .location()
-                .map(ToString::to_string)
-                .unwrap_or_default()
+            panic.location().map_or_default(ToString::to_string)
         );
     }));
 }

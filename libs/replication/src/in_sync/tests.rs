@@ -26,7 +26,7 @@ fn leader(isr: &[NodeId], min_isr: usize) -> InSyncReplicas {
 }
 
 fn members(proposal: Option<&IsrProposal>) -> Vec<NodeId> {
-    let isr = proposal.map(|p| p.isr.clone()).unwrap_or_default();
+    let isr = proposal.map_or_default(|p| p.isr.clone());
     isr.iter().map(|(node, _)| *node).collect()
 }
 

@@ -357,7 +357,7 @@ impl<L: SimulatedLog> Node<L> {
                 let from = fetch.cursor.offset();
                 let units = log.read(from, ReadUpTo::Replica, self.settings.fetch_frames_max);
                 let units = units.ok();
-                let decoded = units.as_ref().map(L::decode).unwrap_or_default();
+                let decoded = units.as_ref().map_or_default(L::decode);
                 let sent = SentUnits {
                     end: decoded.last().map_or(from, |unit| unit.end()),
                     size: decoded.len(),

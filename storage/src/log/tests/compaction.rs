@@ -125,7 +125,7 @@ fn read_all(log: &Log) -> Vec<Read> {
             found.push((
                 batch.header.base_offset + i64::from(record.offset_delta),
                 batch.header.base_timestamp + record.timestamp_delta,
-                record.key.as_ref().map(text).unwrap_or_default(),
+                record.key.as_ref().map_or_default(text),
                 record.value.as_ref().map(text),
             ));
         }

@@ -401,6 +401,6 @@ fn a_log_of_another_topic_or_partition_is_refused() {
             }
             other => panic!("{other:?}"),
         }
-        assert!(disk.files() == before);
+        assert_eq!(disk.files(), before);
     }
 }

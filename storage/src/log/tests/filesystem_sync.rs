@@ -205,7 +205,7 @@ fn a_failed_sync_of_the_file_system_poisons_only_the_log_whose_own_sync_fails() 
         node.committed() == [1, 1, 1, 0, 1, 1, 1, 1]
     });
     until("the poisoning", || node.logs[3].is_poisoned().is_some());
-    assert!(node.all.calls.load(Ordering::SeqCst) == 1);
+    assert_eq!(node.all.calls.load(Ordering::SeqCst), 1);
     // The file system is not synced again, because a log that was not in that round would not get the error.
     node.append_to_all();
     until("the next commit", || {

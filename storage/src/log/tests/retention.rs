@@ -38,7 +38,7 @@ fn nothing_is_deleted_from_a_log_that_is_closed() {
     log.abandon();
     let before = disk.files();
     log.delete_records(Offset(5)).unwrap_err();
-    assert!(disk.files() == before);
+    assert_eq!(disk.files(), before);
 }
 
 /// The record with the largest timestamp of a segment is deleted. The index of the segment still has that timestamp.

@@ -52,7 +52,7 @@ impl<'a> Letter<'a> {
         if self.has_append_time {
             record.set(TIMESTAMP_TYPE, b"LogAppendTime");
         }
-        let suffix = again.map(|offset| format!("/{offset}")).unwrap_or_default();
+        let suffix = again.map_or_default(|offset| format!("/{offset}"));
         record.set(MESSAGE_ID, [&self.id, suffix.as_bytes()].concat());
         // The defaults of the dead-letter topic must not delay or replace a dead letter.
         record.set(APPLIED, applied::RESTORED.to_vec());

@@ -154,10 +154,8 @@ impl Restore<'_> {
     ) -> anyhow::Result<ExitCode> {
         let name = &self.args.name;
         let old = &self.source.topic;
-        let mut wanted = settings::wanted(
-            settings::own(old),
-            existing.map(settings::own).unwrap_or_default(),
-        );
+        let mut wanted =
+            settings::wanted(settings::own(old), existing.map_or_default(settings::own));
         let oldest_unread = self.oldest_unread(existing.is_some()).await?;
         let unread_ms = oldest_unread.map(|ms| now_ms().saturating_sub(ms));
         let by_time = unread_ms.and_then(|age_ms| settings::keep_by_time(&mut wanted, old, age_ms));

@@ -160,9 +160,9 @@ impl Encoding {
 fn compact(head: &impl Serialize, body: Bytes) -> Result<Payload, String> {
     /// Enough for most messages.
     const CAPACITY: usize = 128;
-    let head = postcard::to_extend(head, Vec::with_capacity(CAPACITY));
-    let head = head.map_err(|error| error.to_string())?;
-    Ok(Payload { head, body })
+    let mut bytes = Vec::with_capacity(CAPACITY);
+    postcard::to_extend(head, &mut bytes).map_err(|error| error.to_string())?;
+    Ok(Payload { head: bytes, body })
 }
 
 #[cfg(test)]

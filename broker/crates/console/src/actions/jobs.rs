@@ -135,7 +135,7 @@ pub(super) async fn replay(visit: &Visit) -> Result<Plan> {
         client.create_replay_job(request).await?;
         Ok(Done::new("The replay has begun.").on(Link::to("jobs")))
     });
-    let [from, to] = [from, to].map(|ms| ms.map(utc).unwrap_or_default());
+    let [from, to] = [from, to].map(|ms| ms.map_or_default(utc));
     Ok(plan
         .pin("job", job_id)
         .pin("ends", ends)

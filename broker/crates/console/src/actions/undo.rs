@@ -214,7 +214,7 @@ pub(super) async fn plan(visit: &Visit) -> Result<Plan> {
         .fold(command, |command, name| {
             command.options(name, params.optional(name))
         });
-    let [since, until] = [since, until].map(|time| time.map(utc).unwrap_or_default());
+    let [since, until] = [since, until].map(|time| time.map_or_default(utc));
     let command = command
         .options(
             "cancelled",

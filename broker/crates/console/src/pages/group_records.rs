@@ -49,7 +49,7 @@ pub(super) async fn page(visit: &Visit) -> Result<Page> {
     let list = html! {
         @if rows.is_empty() { (parts::empty("No record runs or waits.", &html! { "Records that no member has fetched yet count only in the lag." })) }
         @else { (table("Table of unfinished records", &["Offset", "State", "Key", "Value", "#Failed tries", "Until", "#Actions"], &html! { @for row in rows { (row) } })) }
-        (parts::pager(visit, &records.get(ROWS).map(|next| next.offset.to_string()).unwrap_or_default(), "Next page"))
+        (parts::pager(visit, &records.get(ROWS).map_or_default(|next| next.offset.to_string()), "Next page"))
     };
     let body = card(
         "records",

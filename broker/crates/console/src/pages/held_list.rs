@@ -119,8 +119,7 @@ pub(super) async fn of_topics(
 fn pinned(visit: &Visit, filter: &pb::ScheduleFilter) -> Visit {
     let [from, to] = times_of(filter).map(|ms| {
         ms.filter(|_| !visit.params.has("set-aside"))
-            .map(|ms| ms.to_string())
-            .unwrap_or_default()
+            .map_or_default(|ms| ms.to_string())
     });
     Visit {
         link: visit

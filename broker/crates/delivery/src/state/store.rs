@@ -274,7 +274,7 @@ impl StateStore {
 
 /// Encodes a call or its response.
 pub(crate) fn encode(message: &impl Serialize) -> Result<Payload, String> {
-    postcard::to_extend(message, Vec::new())
+    postcard::to_vec(message)
         .map(Into::into)
         .map_err(|e| e.to_string())
 }

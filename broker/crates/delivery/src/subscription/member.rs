@@ -70,7 +70,7 @@ impl Member {
                 Ok(now) => {
                     // A group that has lost its members can be deleted, and reach the same epoch again.
                     let has_expired = renewed_at.elapsed() >= millis(config.session_timeout_ms);
-                    initialized = Some(now).filter(|_| !has_expired);
+                    initialized = (!has_expired).then_some(now);
                     renewed_at = Instant::now();
                 }
                 Err(refused) => return refused,

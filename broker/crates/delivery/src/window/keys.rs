@@ -40,7 +40,7 @@ struct Queue {
     /// The permits that are taken, by unfinished records or as a [`ReturnedPermit`].
     taken: usize,
     /// The unfinished records that have a permit.
-    granted: SmallVec<[i64; 2]>,
+    granted: SmallVec<i64, 2>,
     /// The records that wait for a permit, ascending.
     blocked: VecDeque<i64>,
 }

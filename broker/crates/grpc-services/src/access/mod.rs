@@ -171,8 +171,7 @@ impl LoggedIn {
         if let Some(request) = &needs.change {
             let tool = call
                 .tool()
-                .map(|tool| format!(" with {tool:.200}"))
-                .unwrap_or_default();
+                .map_or_default(|tool| format!(" with {tool:.200}"));
             self.caller.audit(&format!("requested {request}{tool}"));
         }
         let mut response = respond(call).await;

@@ -62,7 +62,7 @@ pub(super) fn under_way(
                     .or(in_sync.contains(&node).then_some(0)),
                 waits_for: if in_sync.contains(&node) {
                     let source = rules.id_sources(partition.leader_id()).next();
-                    source.map(|source| format!("only node {source} has the message ids of removed records; chronosctl cluster health says more")).unwrap_or_default()
+                    source.map_or_default(|source| format!("only node {source} has the message ids of removed records; chronosctl cluster health says more"))
                 } else if is_damaged(reports, partition.leader_id(), &topic.name, index) {
                     format!(
                         "the log on node {} is damaged, and cannot be copied; chronosctl cluster health says more",

@@ -94,7 +94,7 @@ impl Responses {
             .into_iter()
             .try_for_each(|locked| divide(locked, &mut batches))
             .and_then(|()| reserve(&memory, stored_bytes, stored_bytes));
-        let at = batches.front().map(LockedBatch::end).unwrap_or_default();
+        let at = batches.front().map_or_default(LockedBatch::end);
         let (reserved, failure) = match reserved {
             Ok(reserved) => (Some(reserved), None),
             Err(failure) => (None, Some(failure)),

@@ -149,9 +149,7 @@ impl Cluster {
     /// Returns the nodes whose releases lack a level.
     pub(super) fn nodes_below(&self, level: Level) -> Vec<NodeId> {
         let member = self.nodes.broker.member.as_ref();
-        member
-            .map(|member| member.levels().nodes_below(level))
-            .unwrap_or_default()
+        member.map_or_default(|member| member.levels().nodes_below(level))
     }
 
     /// Gives the report of a worker to the controller, and then to the other nodes. They get the progress in all partitions, since they may have

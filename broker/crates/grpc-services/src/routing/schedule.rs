@@ -131,7 +131,7 @@ fn token_of(first: Option<impl Place>, filter: Option<&pb::ScheduleFilter>) -> S
 
 /// Returns the encoded filter, which page tokens are valid for.
 fn encoded_filter(filter: Option<&pb::ScheduleFilter>) -> Vec<u8> {
-    filter.map(Message::encode_to_vec).unwrap_or_default()
+    filter.map_or_default(Message::encode_to_vec)
 }
 
 fn position_of(message: &pb::ScheduledMessage) -> Position {

@@ -177,9 +177,7 @@ fn partition_of_filter(filter: Option<pb::ScheduleFilter>) -> (String, i32) {
 
 /// Returns the partition of an answer to a delivery. All answers have the token in the same field.
 fn partition_of_token(pb::AckRequest { token }: pb::AckRequest) -> (String, i32) {
-    Token::parse(&token)
-        .map(|token| (token.topic.to_owned(), token.partition))
-        .unwrap_or_default()
+    Token::parse(&token).map_or_default(|token| (token.topic.to_owned(), token.partition))
 }
 
 impl Cluster {
@@ -258,7 +256,7 @@ impl Cluster {
         call: &Call,
         group: fn(Q) -> String,
     ) -> http::Response<Body> {
-        let group = call.decode().map(group).unwrap_or_default();
+        let group = call.decode().map_or_default(group);
         self.relay(call, |image| coordinator_of(image, &group))
             .await
     }

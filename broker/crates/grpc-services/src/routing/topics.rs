@@ -97,7 +97,7 @@ impl Cluster {
         let nodes = nodes.filter(|id| topics.iter().any(|topic| led_by(&image, topic, *id) > 0));
         let answers = nodes.map(async |id| (id, self.ask(id, path, request.clone()).await));
         for (id, answer) in join_all(answers).await {
-            let others = answer.map(topics_of).unwrap_or_default();
+            let others = answer.map_or_default(topics_of);
             for topic in &mut *topics {
                 match others.iter().find(|other| other.topic_id == topic.topic_id) {
                     Some(other) => {

@@ -344,7 +344,7 @@ fn of_file(
     let topic = image.topic_by_id(partition.key.topic);
     let rules = ImportRules {
         config: &partition.config(),
-        headers: topic.map(|topic| topic.header_rules()).unwrap_or_default(),
+        headers: topic.map_or_default(|topic| topic.header_rules()),
         now,
         latest_due: latest_due(broker),
     };

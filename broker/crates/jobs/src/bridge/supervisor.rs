@@ -71,7 +71,7 @@ impl NodeAddresses {
         Self {
             kafka: match host {
                 Some((host, port)) if *port != 0 => join_address(host, *port),
-                _ => chosen.map(|(_, bound)| address(*bound)).unwrap_or_default(),
+                _ => chosen.map_or_default(|(_, bound)| address(*bound)),
             },
             grpc: address(grpc),
             folder: data_dir.path().join("forward"),

@@ -171,7 +171,7 @@ impl FireLoop {
         if let Some(inbox) = inbox {
             self.idle_waiters.append(&mut inbox.idle_waiters.lock());
         }
-        let (changed, late) = inbox.map(Inbox::take).unwrap_or_default();
+        let (changed, late) = inbox.map_or_default(Inbox::take);
         if inbox.is_some_and(Inbox::is_polled) {
             self.poll_soon();
         }

@@ -335,7 +335,7 @@ impl MessageIdIndex {
     pub fn stats(&self) -> IndexStats {
         let store = self.store.read().clone();
         IndexStats {
-            store: store.map(|store| store.usage()).unwrap_or_default(),
+            store: store.map_or_default(|store| store.usage()),
             in_memory: self.in_memory.load(Relaxed),
             filter_bytes: self.filter.memory(),
             filter_is_whole: self.filter_is_whole.load(Relaxed),

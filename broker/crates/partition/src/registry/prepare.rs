@@ -79,7 +79,9 @@ impl Preparation {
 
     /// Waits for a running preparation, and delays the next one until the guard is dropped. Returns `None` if the files have another owner.
     pub(super) fn pause(&self) -> Option<MutexGuard<'_, Offset>> {
-        Some(self.prepared_to.lock()).filter(|_| !self.is_stopped.load(Relaxed))
+        // The stop may come while this thread waits for the lock.
+        let paused = self.prepared_to.lock();
+        (!self.is_stopped.load(Relaxed)).then_some(paused)
     }
 
     /// Ends a running preparation, and prevents further ones: the files of the partition get another owner. Blocks until the preparation has ended.

@@ -106,8 +106,8 @@ impl MarkFile {
         let len = usize::try_from(self.count * MARK_LEN).map_err(io::Error::other)?;
         let bytes = file.read_vec(len, 0)?;
         let offset_of = |mark: &[u8]| mark.first_chunk().map(|bytes| i64::from_be_bytes(*bytes));
-        let marks: Vec<&[u8]> = bytes.chunks_exact(MARK).collect();
-        let is_removed = |mark: &&&[u8]| offset_of(mark).is_some_and(|at| at <= log_start.0);
+        let (marks, _) = bytes.as_chunks::<MARK>();
+        let is_removed = |mark: &&[u8; MARK]| offset_of(*mark).is_some_and(|at| at <= log_start.0);
         // The last mark at or before the log start is kept, since it has the time of the first records.
         let dead = marks
             .iter()

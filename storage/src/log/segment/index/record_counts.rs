@@ -8,7 +8,6 @@
 
 use std::ops::Range;
 
-use bytes::Buf;
 use common::units::Offset;
 
 use super::{SegmentIndex, seal, unseal};
@@ -99,7 +98,8 @@ impl SegmentIndex {
     pub(crate) fn with_counts(mut self, mut files: impl Iterator<Item = Vec<u8>>) -> Self {
         let stored = files.find_map(|file| {
             let body = unseal(*COUNTS_MAGIC, self.size, &file)?;
-            let counts = body.chunks_exact(4).map(|mut count| count.get_u32());
+            let (counts, _) = body.as_chunks();
+            let counts = counts.iter().copied().map(u32::from_be_bytes);
             (counts.len() == self.entries.len()).then(|| RecordCounts(counts.collect()))
         });
         self.records = stored.unwrap_or_else(|| self.estimate_counts());

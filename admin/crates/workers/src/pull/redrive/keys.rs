@@ -39,9 +39,7 @@ impl<'r> Keys<'r> {
     ) -> Self {
         let options = session.settings.job.options.as_ref();
         let routing = Routing {
-            prefix: options
-                .map(|options| options.topic_prefix.clone())
-                .unwrap_or_default(),
+            prefix: options.map_or_default(|options| options.topic_prefix.clone()),
             all_records: true,
             ..Routing::default()
         };

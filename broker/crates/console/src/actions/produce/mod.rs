@@ -99,7 +99,7 @@ pub(super) async fn plan(visit: &Visit) -> Result<Plan> {
             @if let Some(value) = &request.value { "a value of " (numbers::bytes(value.len())) } @else { "a null value" }
             " and " (counted(request.headers.len(), "header")) "."
         }
-        (fields::left_out(&source.map(|source| source.left_out.join(", ")).unwrap_or_default()))
+        (fields::left_out(&source.map_or_default(|source| source.left_out.join(", "))))
         (placement::explain(visit, &request, partition, topic.partition_count).await)
         (replaced.explain(visit, &new).await)
         @if !replaced.cancels() { (when(visit, &new, &checked, at)) }
@@ -134,7 +134,7 @@ pub(super) async fn plan(visit: &Visit) -> Result<Plan> {
     Ok(plan
         .destructive(replaced.is_held() && !is_upsert)
         .pin("partition", partition.to_string())
-        .pin("at", at.map(|at| at.to_string()).unwrap_or_default())
+        .pin("at", at.map_or_default(|at| at.to_string()))
         .pin(REPLACED, reviewed))
 }
 

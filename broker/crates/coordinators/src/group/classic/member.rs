@@ -58,9 +58,7 @@ impl Member {
             .protocols
             .iter()
             .find(|(name, _)| Some(name.as_str()) == protocol);
-        found
-            .map(|(_, metadata)| metadata.clone())
-            .unwrap_or_default()
+        found.map_or_default(|(_, metadata)| metadata.clone())
     }
 
     /// Responds to the member's JoinGroup request, if one is waiting.

@@ -312,7 +312,7 @@ impl GroupShard {
     /// Returns the records that remove an empty group, so that a classic group can have its id.
     pub(in crate::group) fn make_way(&mut self, id: &str) -> Vec<KeyValue> {
         let gone = self.consumers.remove(id);
-        gone.map(|group| group.removal()).unwrap_or_default()
+        gone.map_or_default(|group| group.removal())
     }
 
     pub(in crate::group) fn sync_consumers(

@@ -180,9 +180,7 @@ fn append_batch(
         headers: HeaderRules {
             obeys_copies: true,
             sets_aside: false,
-            ..of_topic
-                .map(|topic| topic.header_rules())
-                .unwrap_or_default()
+            ..of_topic.map_or_default(|topic| topic.header_rules())
         },
         message_ids: partition.id_hash(),
         // A job would fail at a refusal, so it continues while clocks disagree. Its records are never early.

@@ -39,10 +39,8 @@ impl Mark {
     pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
         let (owner, rest) = bytes.split_first_chunk::<4>()?;
         let (numbers, key) = rest.split_at_checked(24)?;
-        let mut numbers = numbers.chunks_exact(8).map(|number| {
-            let number = number.first_chunk().copied().unwrap_or_default();
-            i64::from_be_bytes(number)
-        });
+        let (numbers, _) = numbers.as_chunks();
+        let mut numbers = numbers.iter().copied().map(i64::from_be_bytes);
         Some(Self {
             owner: Owner(u32::from_be_bytes(*owner)),
             covered_to: Offset(numbers.next()?),

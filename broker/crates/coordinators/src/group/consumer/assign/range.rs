@@ -45,7 +45,7 @@ pub(super) fn assign(group: &Group) -> BTreeMap<String, Target> {
     for (id, spec) in members {
         let mut target = Target::new();
         for topic in &spec.topics {
-            let range = cuts.get_mut(topic).map(Cut::take).unwrap_or_default();
+            let range = cuts.get_mut(topic).map_or_default(Cut::take);
             if !range.is_empty() {
                 target.insert(*topic, range.collect());
             }

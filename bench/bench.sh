@@ -7,7 +7,7 @@
 # ROUNDS (3), SCALE (1; 0.01 tries it out), GB (10; for memory and restart), WARM_MB (3000, of either broker), HEAP (1g, Kafka's),
 # RESULTS (bench-results.jsonl beside the build), BENCH_DIR (where data goes; /tmp), SKIP_KAFKA=1 (ours alone),
 # BEFORE_BIN (another chronosdb, which gets a column),
-# CHRONOSDB_BIN and CHRONOSCTL_BIN (those of `make build-dist`). Needs Python 3, Java 17 and Maven.
+# CHRONOSDB_BIN and CHRONOSCTL_BIN (those of `make build-dist`). Needs Python 3.15, Java 25 and Maven.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 target=${CARGO_TARGET_DIR:-target}

@@ -108,7 +108,7 @@ class EarlierWorker:
         program = pathlib.Path(os.environ["BEFORE_BIN"]).with_name("chronosctl")
         self.words = [str(program), "-b", node.address, "forward", "run", topic, "--to", kafka.address, "--job", topic, "--all-records"]
 
-    def __enter__(self) -> "EarlierWorker":
+    def __enter__(self) -> EarlierWorker:
         self.process = subprocess.Popen(self.words, stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL)
         self.pid = self.process.pid
         return self

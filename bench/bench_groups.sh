@@ -5,7 +5,7 @@
 #   bench/bench_groups.sh table FILE    the table of an earlier run
 # ROUNDS (3), SCALE (1; 0.01 tries it out), COMPACT_GB (1; 10 for the whole measure), HEAP (1g, Kafka's), RESULTS
 # (bench-groups-results.jsonl beside the build), BENCH_DIR (where data goes; /tmp), SKIP_KAFKA=1 (ours alone), CHRONOSDB_BIN and
-# CHRONOSCTL_BIN (those of `make build-dist`). Needs Python 3, Java 17 and Maven. What a broker does not offer is skipped, and said.
+# CHRONOSCTL_BIN (those of `make build-dist`). Needs Python 3.15, Java 25 and Maven. What a broker does not offer is skipped, and said.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 target=${CARGO_TARGET_DIR:-target}

@@ -166,7 +166,7 @@ def pytest_report_header() -> str:
 
 
 @pytest.hookimpl(wrapper=True)
-def pytest_runtest_call() -> Generator[None, None, None]:
+def pytest_runtest_call() -> Generator[None]:
     """Searches the logs for panics, also after a failure or a skip, which a panic may have caused."""
     try:
         return (yield)

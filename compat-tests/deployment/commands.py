@@ -7,11 +7,9 @@ import time
 from collections.abc import Callable, Collection, Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from typing import TypeVar
 
 REPOSITORY = Path(__file__).resolve().parents[2]
 TIMEOUT_S = 180
-T = TypeVar("T")
 
 
 class Failure(Exception):
@@ -54,7 +52,7 @@ def prepare_namespaces() -> None:
         run("mount", "-t", "tmpfs", "tmpfs", path)
 
 
-def eventually(attempt: Callable[[], T]) -> T:
+def eventually[T](attempt: Callable[[], T]) -> T:
     """Repeats the attempt until it does not fail, and returns its result."""
     deadline = time.monotonic() + TIMEOUT_S
     while True:

@@ -38,7 +38,7 @@ class Kubelet:
         self.ended = Event()
         self.threads: list[Thread] = []
 
-    def __enter__(self) -> "Kubelet":
+    def __enter__(self) -> Kubelet:
         (self.folder / "hosts").touch()
         (self.folder / "hosts").chmod(0o644)
         self.spawn(self.follow)
@@ -93,7 +93,7 @@ class Kubelet:
             with suppress(Failure):
                 api("POST", f"{self.path}/pods/{name}/binding", {"metadata": {"name": name}, "target": {"name": f"machine-{index % 3}"}})
 
-    def endpoints(self, service: Object) -> list["PodWorker"]:
+    def endpoints(self, service: Object) -> list[PodWorker]:
         """Returns the pods behind a service that publishes pods that are not ready."""
         spec = service["spec"]
         started = [worker for worker in list(self.workers.values()) if worker.has_started and spec.get("publishNotReadyAddresses")]

@@ -11,15 +11,13 @@ from collections.abc import Callable, Sequence
 from contextlib import ExitStack
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from confluent_kafka import KafkaException
 
 from ecosystem.brokers import Brokers
 from harness.environment import INSTALLED, binary
 from harness.processes import Process, run
-
-T = TypeVar("T")
 
 # A JVM needs minutes to start on a small machine that has other work.
 TIMEOUT_S = 300
@@ -44,7 +42,7 @@ def jar_version(libraries: Path, artifact: str) -> str:
     raise Failed(f"{libraries} has no jar of {artifact}; run `scripts/clients.sh ecosystem`")
 
 
-def expect(what: str, found: T, expected: T) -> T:
+def expect[T](what: str, found: T, expected: T) -> T:
     """Returns `found` if it is what was expected."""
     if found != expected:
         raise Failed(f"{what}: expected {expected!r}, found {found!r}")
@@ -106,7 +104,7 @@ class Trial:
         """Returns the JSON output of a command of chronosctl."""
         return [json.loads(line) for line in self.shell(f"chronosctl {arguments} -o json").splitlines()]
 
-    def wait_for(self, what: str, look: Callable[[], T], expected: T) -> T:
+    def wait_for[T](self, what: str, look: Callable[[], T], expected: T) -> T:
         """Waits until `look` returns what is expected. Fails at once if a program has ended."""
         deadline = time.monotonic() + TIMEOUT_S
         while True:

@@ -41,7 +41,7 @@ class Case:
         return "\t".join(f"{name}={value}" for name, value in asdict(self).items())
 
     @classmethod
-    def from_line(cls, line: str) -> "Case":
+    def from_line(cls, line: str) -> Case:
         texts = dict(field.split("=", 1) for field in line.split("\t"))
         return cls(**{field.name: field.type(texts[field.name]) for field in fields(cls)})
 

@@ -6,7 +6,7 @@
 Each step is one run of a tool as its shell script would run it, with what its exit code and its output have to be; two chains of
 steps run at a time, a later step of a chain may rely on an earlier one. The expectations are those of Apache Kafka 4.3.1: a run
 against `compat-tests/peers/kafka-peer start DIR PORT` passes wholly, or this file is wrong. Steps that need an area (`groups`) can be
-left out until a broker has it. Needs Java 17 and what `kafka-peer libs` fetches.
+left out until a broker has it. Needs Java 25 and what `kafka-peer libs` fetches.
 
 kafka-dump-log and kafka-storage read Kafka's files and do not apply. Kafka's VerifiableConsumer and ConsumerPerformance always join
 a group (there is no option to assign partitions); the console consumer with --partition --offset stands in for them until then.

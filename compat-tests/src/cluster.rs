@@ -41,14 +41,16 @@ pub fn binary() -> anyhow::Result<PathBuf> {
     if let Some(path) = std::env::var_os("CHRONOSDB_BIN") {
         return Ok(path.into());
     }
+    Ok(build_folder()?.join("chronosdb"))
+}
+
+/// Returns the folder in which cargo has built this test and the programs, such as `target/debug`.
+pub fn build_folder() -> anyhow::Result<PathBuf> {
     let me = std::env::current_exe()?;
-    // A test is in deps/, one folder below the binaries. Other programs are in the same folder as the binaries.
     me.ancestors()
-        .skip(1)
-        .take(2)
-        .map(|folder| folder.join("chronosdb"))
-        .find(|path| path.exists())
-        .context("there is no chronosdb beside the test: build the workspace")
+        .find(|folder| folder.join("chronosdb").is_file())
+        .map(Path::to_owned)
+        .context("no folder above the test has chronosdb: build the workspace")
 }
 
 fn read_log(path: &Path) -> String {

@@ -11,7 +11,7 @@ use std::{
 
 use compat_tests::{
     client,
-    cluster::{Broker, binary},
+    cluster::{Broker, binary, build_folder},
     tool,
 };
 
@@ -190,28 +190,27 @@ async fn rust() {
         without_layout(program),
         without_layout(&blocks("rust.md", "rust"))
     );
-    prints_what_the_guide_says(|_| {
-        let me = std::env::current_exe().unwrap();
-        let built = me.ancestors().nth(2).unwrap().join("examples/client_guide");
-        Command::new(built)
-    })
-    .await;
+    let built = build_folder().unwrap().join("examples/client_guide");
+    prints_what_the_guide_says(|_| Command::new(built)).await;
 }
 
 /// Builds the program with the librdkafka of the Rust client's crate, and with the libraries that it needs.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn c() {
-    let me = std::env::current_exe().unwrap();
-    let build = me.ancestors().nth(2).unwrap().join("build");
-    let made = |file: &str| {
-        let folders = fs::read_dir(&build).unwrap().flatten();
+    let build = build_folder().unwrap().join("build");
+    let made = |package: &str, file: &str| {
+        let folders = fs::read_dir(build.join(package)).unwrap().flatten();
         let mut files = folders.map(|entry| entry.path().join("out").join(file));
         files
             .find(|path| path.exists())
             .unwrap_or_else(|| unreachable!("{file} was not built"))
     };
-    let (header, library) = (made("src/rdkafka.h"), made("src/librdkafka.a"));
-    let needed = [made("build/libcurl.a"), made("libzstd.a")];
+    let header = made("rdkafka-sys", "src/rdkafka.h");
+    let library = made("rdkafka-sys", "src/librdkafka.a");
+    let needed = [
+        made("curl-sys", "build/libcurl.a"),
+        made("zstd-sys", "libzstd.a"),
+    ];
     prints_what_the_guide_says(|folder| {
         let include = folder.join("librdkafka");
         fs::create_dir_all(&include).unwrap();

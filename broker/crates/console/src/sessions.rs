@@ -127,7 +127,7 @@ mod tests {
             let set = sessions.begin(false, user.into(), user.try_into().unwrap(), 0);
             assert!(set.ends_with("HttpOnly; SameSite=Strict; Secure"));
             let line = format!("other=ä; {}", set.split(';').next().unwrap());
-            HeaderMap::from_iter([(COOKIE, line.try_into().unwrap())])
+            HeaderMap::from_iter([(COOKIE, line.into_bytes().try_into().unwrap())])
         };
         let [ann, bob, eve] = ["ann", "bob", "eve"].map(log_in);
         sessions.end(&bob);

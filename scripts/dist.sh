@@ -104,8 +104,8 @@ image() {
   install -D deploy/image/kafka-run "$root/etc/kafka/docker/run"
   ln -s bash "$root/usr/bin/sh"
   ln -s usr/bin "$root/bin"
-  # The programs need only libc and libgcc. Bash also needs libtinfo.
-  ldd "$tree"/bin/* /bin/bash /bin/sleep | grep -o '/[^ ]*\.so[^ ]*' | sort -u | while read -r library; do
+  # The programs need only libc and libgcc. Bash also needs libtinfo. The loader of the image finds them only in the system's folder.
+  LD_LIBRARY_PATH=/lib/$machine-linux-gnu ldd "$tree"/bin/* /bin/bash /bin/sleep | grep -o '/[^ ]*\.so[^ ]*' | sort -u | while read -r library; do
     install -D "$(realpath "$library")" "$root$library"
   done
   # Token issuers and the targets of forward jobs have certificates of public authorities. Those that this machine has added stay out.

@@ -8,12 +8,13 @@
 # test.
 set -euo pipefail
 cd "$(dirname "$0")/.."
-targets=(frame request batch deliver_at repeat derived_files recovery timer_files)
+# The slowest targets come first, so that all cores finish at about the same time.
+targets=(timer_files derived_files recovery repeat batch request deliver_at frame)
 host=$(rustc -vV | sed -n 's/^host: //p')
 out=${CARGO_TARGET_DIR:-$PWD/target}/fuzz
 build() {
-  # With --target, these flags do not apply to build scripts.
-  RUSTC_WRAPPER=$PWD/fuzz/rustc.sh RUSTFLAGS="--cfg fuzzing -Ccodegen-units=1" \
+  # With --target, RUSTFLAGS does not apply to build scripts. env.sh turns off the optimization of C++, but libFuzzer needs it.
+  CXXFLAGS="${CXXFLAGS:-} -O2" RUSTC_WRAPPER=$PWD/fuzz/rustc.sh RUSTFLAGS="--cfg fuzzing -Ccodegen-units=1" \
     cargo build --quiet --release --locked --manifest-path fuzz/Cargo.toml --target "$host" --target-dir "$out"
 }
 run() { # run TARGET ARG...
@@ -28,9 +29,12 @@ run() { # run TARGET ARG...
   awk -v target="$target" '/number_of_executed_units/ { n = $2 } /average_exec_per_sec/ { s = $2 } /cov: / { c = $4 }
     END { print target ": " n " executions, " s "/s, " c " edges, no finding" }' <<< "$summary"
 }
+run_all() { # run_all ARG...: one target on each core
+  printf '%s\n' "${targets[@]}" | xargs -P "$(nproc)" -I '{}' scripts/fuzz.sh '{}' "$@"
+}
 build
 case ${1:?smoke, long or a target} in
-  smoke) for target in "${targets[@]}"; do run "$target" -max_total_time="${SECONDS_EACH:-20}"; done ;;
-  long) for target in "${targets[@]}"; do run "$target" -runs="${RUNS:-10000000}"; done ;;
+  smoke) run_all -max_total_time="${SECONDS_EACH:-20}" ;;
+  long) run_all -runs="${RUNS:-10000000}" ;;
   *) run "$@" ;;
 esac

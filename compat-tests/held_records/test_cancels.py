@@ -108,7 +108,8 @@ def test_one_missed_cancel_and_added_partitions_are_reported(node: Node) -> None
         ctl(node, "produce", topic, "-p", partition, "-s", "k", "-v", "", "-H", f"{CANCEL}=key")
     ctl(node, "topic", "grow", "grown", 3)
     assert "partitions were added" in wait_until("the growth is reported", lambda: misplaced(node, "grown"), WAIT_S, 0.2)
-    ctl(node, "schedule", "cancel", "-t", "grown", "-s", "k")
+    cancelled = node.ctl("schedule", "cancel", "-t", "grown", "-s", "k")
+    assert not cancelled.returncode and "grown[0] cancelled, schedule id 0; it was due at " in cancelled.stdout, cancelled.stderr
     assert "partition 0 still holds its key" in wait_until("the cancel is reported", lambda: misplaced(node, "missed"), WAIT_S, 0.2)
     assert not misplaced(node, "everywhere") and not misplaced(node, "grown")
     # Java's partition of the key is 0 or 1, and the record lies in the other one.

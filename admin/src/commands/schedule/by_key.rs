@@ -256,13 +256,29 @@ pub(super) async fn change(
             print(format, &before)?;
             output::note(format, "a copy is due now; the times of the schedule stay");
         }
-        Change::Cancel { dry_run: false } => print_rows(format, &before, Row::cancelled)?,
+        Change::Cancel { dry_run: false } => {
+            print_rows(format, &before, Row::cancelled)?;
+            note_cancelled_records(format, &before);
+        }
         Change::Cancel { dry_run: true } => {
             print(format, &before)?;
             output::note(format, "nothing was cancelled: this was a dry run");
         }
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// Names each cancelled one-time record, because the columns of a [`Row`] describe only schedules.
+fn note_cancelled_records(format: Format, cancelled: &[pb::Schedule]) {
+    let one_time = cancelled.iter().filter(|one| one.recurrence.is_none());
+    for held in one_time.filter_map(|one| one.message.as_ref()) {
+        let due = output::local_time(millis(held.deliver_time.as_ref()));
+        let text = format!(
+            "{}[{}] cancelled, schedule id {}; it was due at {due}",
+            held.topic, held.partition, held.schedule_id
+        );
+        output::note(format, &text);
+    }
 }
 
 pub(super) async fn get(
@@ -410,7 +426,7 @@ fn check_found(found: Vec<pb::Schedule>, key: &KeyChoice) -> anyhow::Result<Vec<
     };
     ensure!(
         !found.is_empty(),
-        "{topic} holds no record with the schedule key '{name}'{place}; chronosctl schedule history shows what has happened to it, and schedule list -t {topic} --recurring shows the schedules{hex}"
+        "{topic} holds no record with the schedule key '{name}'{place}; chronosctl schedule history -t {topic} -s KEY shows what has happened to it, and schedule list -t {topic} --recurring shows the schedules{hex}"
     );
     Ok(found)
 }

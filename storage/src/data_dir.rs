@@ -27,7 +27,7 @@ use thiserror::Error;
 use crate::{checkpoint, disk::RealDisk};
 
 /// The latest format of data folders that this release reads and writes.
-pub const FORMAT: u32 = 4;
+pub const FORMAT: u32 = 5;
 /// The format of a new data folder. It stays until [`DataDir::raise_format`], so that earlier releases can open the folder.
 const FIRST_FORMAT: u32 = 1;
 

@@ -77,7 +77,7 @@ impl Level {
     /// Leaders push new units to the replicas in sync.
     pub const PUSHES: Self = Self(4);
     /// The level of this release.
-    pub const LATEST: Self = Self::CANCELS;
+    pub const LATEST: Self = Self(5);
 
     /// Returns whether this is [`Self::FIRST`], which is left out of stored metadata.
     #[expect(clippy::trivially_copy_pass_by_ref, reason = "serde calls it so")]

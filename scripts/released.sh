@@ -3,7 +3,7 @@
 # last one. If they are not in the cache, it builds them from git first. Tests of upgrades run them beside this build.
 set -euo pipefail
 cd "$(dirname "$0")/.."
-LAST_RELEASE=b8667d66
+LAST_RELEASE=cecd21e0
 commit=$(git rev-parse --quiet --verify "${1:-$LAST_RELEASE}^{commit}") || {
   echo "git does not know the commit ${1:-$LAST_RELEASE}; in a shallow clone, run: git fetch --unshallow" >&2
   exit 1

@@ -172,14 +172,14 @@ async fn a_new_cluster_has_the_latest_level_and_takes_over_reloaded_files() {
     for node in &cluster.brokers {
         assert_eq!(
             ctl::rows(node, &["cluster", "info"]).unwrap()[0]["level"],
-            4
+            5
         );
         let finished = ctl::rows(node, &["cluster", "finish-upgrade"]).unwrap();
-        assert_eq!(finished, [json!({"level": 4, "previous_level": 4})]);
+        assert_eq!(finished, [json!({"level": 5, "previous_level": 5})]);
     }
     for id in 1..=3 {
         let file = std::fs::read(cluster.data_dir(id).join(format!("{id}/node.json"))).unwrap();
-        assert_eq!(serde_json::from_slice::<Value>(&file).unwrap()["format"], 4);
+        assert_eq!(serde_json::from_slice::<Value>(&file).unwrap()["format"], 5);
     }
     ctl::text(&cluster.brokers[0], &["topic", "create", TOPIC]).unwrap();
     for node in &mut cluster.brokers {

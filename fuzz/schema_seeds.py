@@ -1,5 +1,5 @@
 """One request of each API that the broker answers, with every field filled, in its newest version and its oldest: made from Kafka's own
-schemas (compat-tests/harness/wire), for clients send a third of the APIs, and few of the fields."""
+schemas (compat-tests/oracle/jar.py), for clients send a third of the APIs, and few of the fields."""
 
 import re
 import sys
@@ -8,9 +8,9 @@ from pathlib import Path
 HERE = Path(__file__).resolve().parent
 sys.path.insert(0, str(HERE.parent / "compat-tests"))
 
-from harness.wire import codec  # noqa: E402
 from harness.wire.batch import Record, batch  # noqa: E402
 from harness.wire.schema import within  # noqa: E402
+from oracle import jar  # noqa: E402
 
 TABLE = HERE.parent / "kafka-compat/src/api_table.rs"
 SOME = {"bool": True, "float64": 0.5, "uuid": "0123456789abcdef0123456789abcdef", "bytes": b"bytes",
@@ -47,10 +47,10 @@ def some(message, field, version):
 def requests():
     """File name and bytes of each: header and body, as a frame has them after its length."""
     for name, low, high in apis():
-        message = codec.message(f"{name}Request")
+        message = jar.message(f"{name}Request")
         for version in sorted({low, high}):
             body = filled(message, message.fields, version)
-            yield f"schema-{message.key}v{version}", codec.request(name, version, body, 1, "fuzz")
+            yield f"schema-{message.key}v{version}", jar.request(name, version, body, 1, "fuzz")
 
 
 def write():

@@ -11,7 +11,7 @@ if [ "${1:-}" != clients ]; then
   ruff check --quiet .
   git ls-files | xargs -r awk 'FNR == 1 { if (/^#!.*(bash|sh)$/ || /shellcheck shell=/) print FILENAME; nextfile }' \
     | xargs shellcheck
-  if [ -e "$cache/python/.done" ]; then "$cache/python/bin/mypy" --strict --no-error-summary --cache-dir=/dev/null pytest-chronosdb; fi
+  if [ -e "$cache/python/.done" ]; then mypy --python-executable="$cache/python/bin/python" --strict --no-error-summary --cache-dir=/dev/null pytest-chronosdb; fi
   exit
 fi
 

@@ -10,8 +10,11 @@ from pathlib import Path
 REPOSITORY = Path(__file__).resolve().parents[2]
 COMPAT_TESTS = REPOSITORY / "compat-tests"
 BUILD = REPOSITORY / os.environ.get("CARGO_TARGET_DIR", "target")
+CACHE = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache")
 # scripts/clients.sh fills this folder.
-INSTALLED = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "chronosdb/clients"
+INSTALLED = CACHE / "chronosdb/clients"
+# peers/kafka-peer fills this folder with the jars of Apache Kafka.
+KAFKA_LIBS = Path(os.environ.get("KAFKA_PEER_LIBS") or CACHE / "kafka-peer-4.3.1")
 # In CI, a test fails where it would be skipped.
 IS_CI = bool(os.environ.get("CI"))
 

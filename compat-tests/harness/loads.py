@@ -24,9 +24,10 @@ from collections import Counter, defaultdict
 from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 
 from harness.clients import QUICK, QUIET, consumer, create_topic, drain, producer
+from harness.environment import KAFKA_LIBS
 from harness.processes import Process, python_command
 from harness.waiting import wait_until
-from harness.wire import codec, schema
+from harness.wire import codec, kio_schemas
 from harness.wire.batch import TRANSACTIONAL, Record, batch
 from harness.wire.connection import Closed, Connection, Silent
 
@@ -474,7 +475,7 @@ class Copier(Part):
     def __init__(self, bootstrap, rng, scratch):
         super().__init__(bootstrap, rng)
         tool = ["java", "-Xmx192m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Dorg.slf4j.simpleLogger.defaultLogLevel=error"]
-        tool += ["-cp", f"{schema.libs()}/*", "org.apache.kafka.tools.TransactionalMessageCopier", "--broker-list", bootstrap]
+        tool += ["-cp", f"{KAFKA_LIBS}/*", "org.apache.kafka.tools.TransactionalMessageCopier", "--broker-list", bootstrap]
         tool += ["--input-topic", self.INPUT, "--input-partition", "0", "--output-topic", self.OUTPUT, "--consumer-group", "copier"]
         tool += ["--transactional-id", "copier", "--transaction-size", "20", "--transaction-timeout", "10000"]
         self.process = Process("copier", [*tool, "--enable-random-aborts", "--use-group-metadata"], scratch / "copier.log")
@@ -635,7 +636,7 @@ class Late(Part):
         super().__init__(bootstrap, rng)
         host, port = bootstrap.rsplit(":", 1)
         self.address = host, int(port)
-        self.versions = {name: apis[key] for key, name in schema.keys().items() if key in apis}
+        self.versions = {name: apis[key] for key, name in kio_schemas.keys().items() if key in apis}
         self.ledger = Ledger()
 
     def start(self):

@@ -5,8 +5,7 @@ import shutil
 import pytest
 
 from harness.disks import Volume
-from harness.environment import INSTALLED
-from harness.wire import schema
+from harness.environment import INSTALLED, KAFKA_LIBS
 
 
 def need_programs(*programs: str) -> None:
@@ -24,7 +23,7 @@ def need_clients(*names: str) -> None:
 def need_kafka() -> None:
     """Skips the test unless Apache Kafka and its tools can run."""
     need_programs("java")
-    if not list(schema.libs().glob("kafka-tools-*.jar")):
+    if not list(KAFKA_LIBS.glob("kafka-tools-*.jar")):
         pytest.skip("Kafka's jars are missing: run scripts/clients.sh")
 
 

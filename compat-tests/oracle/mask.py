@@ -15,6 +15,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from harness.wire import batch, codec, schema, scram
+from oracle import jar
 from oracle.talk import GIVEN, UNKNOWN_ID, ZERO_ID, Step, Talk
 
 Change = Callable[[Any, Talk], Any]
@@ -179,7 +180,7 @@ def masked(step: Step, talk: Talk) -> Any:
     """The outcome of a step, ready to be compared."""
     if not step.api or not isinstance(step.outcome, dict):
         return _plain(step.outcome, talk)
-    message = schema.message(f"{step.api}Response")
+    message = jar.message(f"{step.api}Response")
     return _struct(step.api, message, message.fields, step.outcome, talk)
 
 

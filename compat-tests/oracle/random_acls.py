@@ -15,8 +15,9 @@ import sys
 import time
 
 from harness.environment import COMPAT_TESTS
-from harness.wire import schema, scram
+from harness.wire import scram
 from oracle import broker as brokers
+from oracle import jar
 from oracle.cases.permissions import CLUSTER_REFUSED, TOPIC_REFUSED, creating
 from oracle.cases.security_helpers import (
     ALL,
@@ -107,7 +108,7 @@ def our_decisions(sets: list[list[Body]], settings: dict[str, str]) -> list[Deci
     with contextlib.ExitStack() as started:
         node = brokers.start_chronos(settings, sasl=True)
         started.callback(node.stop)
-        node.wait_ready(schema.keys())
+        node.wait_ready(jar.keys())
         admin, user = (started.enter_context(contextlib.closing(node.connect(listener=name))) for name in (None, brokers.SASL))
 
         def change(api: str, version: int, body: Body) -> None:

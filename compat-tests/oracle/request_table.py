@@ -9,6 +9,7 @@ import re
 from pathlib import Path
 
 from harness.wire import schema
+from oracle import jar
 
 API_TABLE = Path(__file__).resolve().parents[2] / "kafka-compat/src/api_table.rs"
 FIXED = {"bool": 1, "int8": 1, "int16": 2, "uint16": 2, "int32": 4, "uint32": 4, "int64": 8, "float64": 8, "uuid": 16}
@@ -53,12 +54,17 @@ def fields_of(fields: list[schema.Field], message: schema.Message) -> str:
     return f"&[{', '.join(texts)}]"
 
 
+def supported_apis() -> list[str]:
+    """Returns the names in the node's table of APIs."""
+    return re.findall(r"api!\((\w+),", API_TABLE.read_text())
+
+
 def main() -> None:
     """Prints a row for each API of the table of APIs, and for those of streams groups."""
     print(HEAD)
-    names = [*re.findall(r"api!\((\w+),", API_TABLE.read_text()), "StreamsGroupHeartbeat", "StreamsGroupDescribe"]
-    for name in sorted(names, key=lambda name: schema.message(f"{name}Request").key):
-        message = schema.message(f"{name}Request")
+    names = [*supported_apis(), "StreamsGroupHeartbeat", "StreamsGroupDescribe"]
+    for name in sorted(names, key=lambda name: jar.message(f"{name}Request").key):
+        message = jar.message(f"{name}Request")
         print(f"    // {name}\n    schema({message.key}, {versions(message.flexible)}, {fields_of(message.fields, message)}),")
     print("];")
 

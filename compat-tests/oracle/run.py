@@ -24,7 +24,7 @@ from harness import logs
 from harness.processes import clean_up_on_sigterm
 from harness.wire import schema, scram
 from oracle import broker as brokers
-from oracle import cases, compare, differences, mask, random_acls
+from oracle import cases, compare, differences, jar, mask, random_acls
 from oracle.talk import Stop, talking
 
 SETTINGS = {
@@ -93,13 +93,13 @@ class Run:
         self.left = TRIED_AGAIN
         self.common = {}
         for api, (_, high) in kafka.versions.items():
-            valid = schema.message(f"{api}Request").valid
+            valid = jar.message(f"{api}Request").valid
             if api in chronos.versions:
                 self.common[api] = min(high, valid[1], chronos.versions[api][1])
 
     def versions(self, case: cases.Case) -> list[int]:
         """The versions that Kafka answers."""
-        low, high = schema.message(f"{case.api}Request").valid
+        low, high = jar.message(f"{case.api}Request").valid
         listed = self.kafka.versions.get(case.api, schema.NEVER)
         low, high = max(low, listed[0]), min(high, listed[1])
         if case.versions:
@@ -278,7 +278,7 @@ def compare_pair(wanted: list[cases.Case], secure: bool, options: argparse.Names
                    brokers.start_chronos({**settings, **CHRONOS_SETTINGS}, secure))
         started.callback(chronos.stop)
         for one in (kafka, chronos):
-            one.wait_ready(schema.keys())
+            one.wait_ready(jar.keys())
         # Names repeat from run to run, so that orders that hang on them repeat; on a broker that lives longer they must be new.
         nonce = f"{int(time.time()) % 100_000}." if options.kafka or options.chronos else ""
         begin = time.monotonic()
@@ -315,8 +315,8 @@ def main(arguments: list[str]) -> int:
         return 0
     if (options.kafka or options.chronos) and options.part not in PAIRS:
         parser.error("--kafka and --chronos need --part open or --part secure")
-    apis = set(options.api.split(",")) if options.api else set(schema.keys().values())
-    if unknown := apis - set(schema.keys().values()):
+    apis = set(options.api.split(",")) if options.api else set(jar.keys().values())
+    if unknown := apis - set(jar.keys().values()):
         parser.error(f"no such API: {' '.join(sorted(unknown))}")
     parts = [options.part] if options.part else PARTS
     wanted = [c for c in cases.load() if c.api in apis and options.case in c.name and PAIRS[c.secure] in parts]

@@ -16,6 +16,7 @@ from typing import Any
 
 from harness.wire import codec
 from harness.wire.connection import Closed, Connection, Silent
+from oracle import jar
 from oracle.broker import Broker
 
 ZERO_ID = "0" * 32
@@ -87,7 +88,7 @@ class Talk:
             if api not in self.common:
                 raise Stop(f"{api} is missing")
             version = self.common[api]
-        outcome = self._exchange(api, version, codec.request(api, version, body, self._next()))
+        outcome = self._exchange(api, version, jar.request(api, version, body, self._next()))
         if not isinstance(outcome, dict):
             raise Stop(f"setup {api}: {outcome}")
         return outcome
@@ -165,7 +166,7 @@ class Talk:
             version = self.version if api == self.api else self.common.get(api)
         if version is None:
             raise Stop(f"{api} is missing")
-        frame = codec.request(api, version, body, self._next())
+        frame = jar.request(api, version, body, self._next())
         return self._keep(label, api, version, self._exchange(api, version, frame))
 
     def ask_later(self, body: dict[str, Any], api: str | None = None, label: str | None = None, kept: bool = True) -> Callable[[], Any]:
@@ -177,7 +178,7 @@ class Talk:
             raise Stop(f"{api} is missing")
         other = copy.copy(self)  # what is kept is shared
         other._connection = None
-        failed = other._send(codec.request(api, version, body, other._next()))
+        failed = other._send(jar.request(api, version, body, other._next()))
 
         def answer() -> Any:
             outcome = failed or other._receive(api, version)
@@ -188,7 +189,7 @@ class Talk:
     def ask_bytes(self, body: bytes, version: int | None = None, label: str | None = None, answered_in: int | None = None) -> Any:
         """A compared question whose body was made by hand; `answered_in` is the version to decode by, if another."""
         version = self.version if version is None else version
-        message = codec.message(f"{self.api}Request")
+        message = jar.message(f"{self.api}Request")
         flexible = message.flexible[0] <= version <= message.flexible[1]
         frame = codec.header(message.key, version, self._next(), flexible) + body
         decode = version if answered_in is None else answered_in
@@ -229,11 +230,11 @@ class Talk:
 
     def encode(self, body: dict[str, Any]) -> bytes:
         """The body of the API and version in question, to be spoiled."""
-        return codec.Coder(codec.message(f"{self.api}Request"), self.version).encode(body)
+        return codec.Coder(jar.message(f"{self.api}Request"), self.version).encode(body)
 
     def send(self, body: dict[str, Any]) -> None:
         """A request that gets no answer (acks 0)."""
-        self._open().send(codec.request(self.api, self.version, body, self._next()))
+        self._open().send(jar.request(self.api, self.version, body, self._next()))
 
     def note(self, label: str, outcome: Any) -> None:
         """Something else to compare."""
@@ -275,7 +276,7 @@ class Talk:
         if isinstance(frame, str):
             return frame
         try:
-            correlation, body = codec.response(api, version, frame)
+            correlation, body = jar.response(api, version, frame)
         except (codec.Malformed, UnicodeDecodeError) as error:
             self.reconnect()
             return f"undecodable: {error}"

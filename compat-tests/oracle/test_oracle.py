@@ -4,17 +4,15 @@ from __future__ import annotations
 
 import pytest
 
-from harness.needs import need_kafka
-from harness.wire import batch, codec, schema
+from harness.wire import batch, codec, kio_schemas
 from oracle import cases, compare, differences, run
 
 
 def test_every_message_is_encoded_and_decoded() -> None:
     """Uses the defaults of each version. A byte more or less is refused."""
-    need_kafka()
-    for api in schema.keys().values():
+    for api in kio_schemas.keys().values():
         for kind in ("Request", "Response"):
-            message = schema.message(api + kind)
+            message = kio_schemas.message(api + kind)
             for version in range(message.valid[0], message.valid[1] + 1):
                 coder = codec.Coder(message, version)
                 data = coder.encode({})
@@ -27,7 +25,6 @@ def test_every_message_is_encoded_and_decoded() -> None:
 
 
 def test_a_request_and_a_checksum_have_their_known_bytes() -> None:
-    need_kafka()
     request = codec.request("ApiVersions", 3, {"ClientSoftwareName": "a", "ClientSoftwareVersion": "b"}, 7, "c")
     assert request == bytes.fromhex("00120003 00000007 000163 00 0261 0262 00")
     assert batch.crc32c(b"123456789") == 0xE3069283
@@ -47,8 +44,7 @@ def test_other_types_and_absent_fields_are_differences() -> None:
 
 
 def test_each_case_has_an_api_that_exists() -> None:
-    need_kafka()
-    assert {case.api for case in cases.load()} <= set(schema.keys().values())
+    assert {case.api for case in cases.load()} <= set(kio_schemas.keys().values())
 
 
 def test_versions_with_the_same_counts_share_a_line() -> None:

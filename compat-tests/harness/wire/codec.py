@@ -8,9 +8,14 @@ from __future__ import annotations
 
 import struct
 import uuid
+from collections.abc import Callable
 from typing import Any
 
-from harness.wire.schema import Field, Message, message, within
+from harness.wire import kio_schemas
+from harness.wire.schema import Field, Message, within
+
+# Returns the schema of a message by its name.
+Schemas = Callable[[str], Message]
 
 _FIXED = {"int8": ">b", "int16": ">h", "uint16": ">H", "int32": ">i", "uint32": ">I", "int64": ">q", "float64": ">d"}
 
@@ -194,9 +199,9 @@ class Coder:
         return self._get_struct(reader, self.schema.structs[kind])
 
 
-def request(api: str, version: int, body: dict[str, Any], correlation: int, client: str | None = "oracle") -> bytes:
+def request(api: str, version: int, body: dict[str, Any], correlation: int, client: str | None = "oracle", *, schemas: Schemas = kio_schemas.message) -> bytes:
     """Header and body, without the frame's length; header v2 in flexible versions, else v1."""
-    coder = Coder(message(f"{api}Request"), version)
+    coder = Coder(schemas(f"{api}Request"), version)
     return header(coder.schema.key, version, correlation, coder.flexible, client) + coder.encode(body)
 
 
@@ -206,9 +211,9 @@ def header(key: int, version: int, correlation: int, flexible: bool, client: str
     return struct.pack(">hhi", key, version, correlation) + name + (b"\0" if flexible else b"")
 
 
-def response(api: str, version: int, data: bytes) -> tuple[int, dict[str, Any]]:
+def response(api: str, version: int, data: bytes, *, schemas: Schemas = kio_schemas.message) -> tuple[int, dict[str, Any]]:
     """The correlation id and the body. ApiVersions always has header v0, so that a client can read it before it knows the broker."""
-    coder = Coder(message(f"{api}Response"), version)
+    coder = Coder(schemas(f"{api}Response"), version)
     reader = Reader(data)
     correlation = reader.fixed("int32")
     if coder.flexible and api != "ApiVersions":

@@ -6,6 +6,7 @@ import struct
 from collections.abc import Callable
 
 from harness.wire import codec
+from oracle import jar
 from oracle.cases import add, case, simple, spoiled
 from oracle.talk import Talk
 
@@ -82,12 +83,12 @@ raw("tls-hello", bytes.fromhex("16030100c8010000c40303") + b"\0" * 200)
 @case(API, versions=(0, 0))
 def pipelined_answers_in_order(t: Talk) -> None:
     """Five questions at once."""
-    t.raw(b"".join(struct.pack(">i", len(f)) + f for f in (codec.request(API, v, hello(), 100 + v) for v in (0, 1, 2, 3, 4))), frames=5)
+    t.raw(b"".join(struct.pack(">i", len(f)) + f for f in (jar.request(API, v, hello(), 100 + v) for v in (0, 1, 2, 3, 4))), frames=5)
 
 
 @case(API, versions=(0, 0))
 def closed_after_bad_frame(t: Talk) -> None:
     """A good question before a bad one is answered."""
-    good = codec.request(API, 0, {}, 5)
+    good = jar.request(API, 0, {}, 5)
     bad = codec.header(1000, 0, 6, False)
     t.raw(b"".join(struct.pack(">i", len(f)) + f for f in (good, bad, good)), frames=3)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import time
 
-from harness.wire import codec
+from oracle import jar
 from oracle.cases import case, simple, spoiled
 from oracle.cases.group_helpers import HANDSHAKE, NOBODY, Member, await_members, await_state, group, joined_pair, joining, pair, rebalancing, stable, subscription
 from oracle.talk import Talk
@@ -75,7 +75,7 @@ def new_member_with_endless_subscription(t: Talk) -> None:
 def new_member_without_client_id(t: Talk) -> None:
     """Its id is made of the client's, which may be missing or empty."""
     for client in (None, ""):
-        t.ask_frame(codec.request(API, t.version, joining(group(t, f"g{client}")), 7, client), t.version)
+        t.ask_frame(jar.request(API, t.version, joining(group(t, f"g{client}")), 7, client), t.version)
 
 
 @case(API, (1, 9))

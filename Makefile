@@ -51,17 +51,20 @@ secure: build ## build and start a node on 127.0.0.1:9092 with TLS, a first user
 demo: build ## with a node running: one record now, one in 5 s, and how late it was
 	@$(ENV) "$${CARGO_TARGET_DIR:-target}/release/chronosctl" demo
 
-# What the tests of each tier need.
-for-quick-tests: packages
-	@scripts/packages.sh tools
-	@scripts/packages.sh quick-tests
-	@scripts/clients.sh quick
+# What the linters and the tests of each tier need. The check of the budgets imports the tests.
+for-linters: packages
+	@scripts/packages.sh linters
+	@scripts/clients.sh python
 
-for-all-tests: for-quick-tests
+for-quick-tests: packages
+	@scripts/packages.sh quick-tests
+	@scripts/clients.sh python
+
+for-all-tests: packages
 	@scripts/packages.sh tests
 	@scripts/clients.sh
 
-verify: for-quick-tests ## format, linters, layering, and the time budgets of the tests; changes nothing
+verify: for-linters ## before each commit: format, linters, layering, and the time budgets of the tests; changes nothing
 	$(call timed,format,cargo fmt --all --check)
 	$(call timed,layering,cargo-deny --offline check bans licenses sources)
 	$(call timed,lock file of the fuzz targets,cargo fetch --locked --quiet --manifest-path fuzz/Cargo.toml)
@@ -71,10 +74,10 @@ verify: for-quick-tests ## format, linters, layering, and the time budgets of th
 	$(call timed,budgets of tests,scripts/python.sh -m runner.budget)
 	$(call timed,clippy,cargo clippy --workspace --all-targets --locked -- -D warnings)
 
-check: for-quick-tests ## BASE=COMMIT: linters and unit tests for what has changed, and the shortest black-box tests
+check: for-linters for-quick-tests ## BASE=COMMIT: linters and unit tests for what has changed, and the shortest black-box tests
 	$(call timed,check,env WORKERS=$(WORKERS) scripts/check.sh $(BASE))
 
-test: verify ## CASES=...: before each commit: verify, unit tests, black-box tests of under 15 s, old data, one torture round
+test: for-quick-tests ## CASES=...: before each commit: unit tests, black-box tests of under 15 s, old data, one torture round
 	$(build_tests)
 	$(call timed,test,$(call steps,test))
 
@@ -160,6 +163,8 @@ chaos-single: build for-all-tests ## kill -9 of the broker under groups, transac
 	$(call long_steps)
 
 oracle: for-quick-tests ## the same requests to Apache Kafka 4.3.1 and to us: cases, agreed, listed differences, unlisted
+	@scripts/packages.sh java
+	@compat-tests/peers/kafka-peer libs > /dev/null
 	$(build_tests)
 	$(call timed,oracle,env CHRONOSDB_BIN="$${CARGO_TARGET_DIR:-target}/debug/chronosdb" scripts/python.sh -m oracle.run)
 
@@ -218,4 +223,4 @@ fix: ## format, and let clippy fix what it can
 clean: ## remove what was built here; RocksDB's build outside the checkout stays
 	cargo clean
 
-.PHONY: help packages build build-dist dist run cluster cluster-node secure demo for-quick-tests for-all-tests verify check test test-slow durations test-packages test-cluster test-links test-upgrade test-damage test-alerts test-ecosystem test-chart test-containers torture simulate soak oracle docs screenshots forward-soak pull-soak bench-pull bench bench-forward bench-held bench-native bench-groups bench-cluster bench-cost bench-delivery bench-backup bench-pages fuzz-smoke fuzz fix clean chaos-single
+.PHONY: help packages build build-dist dist run cluster cluster-node secure demo for-linters for-quick-tests for-all-tests verify check test test-slow durations test-packages test-cluster test-links test-upgrade test-damage test-alerts test-ecosystem test-chart test-containers torture simulate soak oracle docs screenshots forward-soak pull-soak bench-pull bench bench-forward bench-held bench-native bench-groups bench-cluster bench-cost bench-delivery bench-backup bench-pages fuzz-smoke fuzz fix clean chaos-single

@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
-# clients.sh [python | quick | debian | ecosystem [CASE ...]]: prepares the client suites outside of the checkout: a Python environment, the Java
+# clients.sh [python | debian | ecosystem [CASE ...]]: prepares the client suites outside of the checkout: a Python environment, Apache Kafka, the Java
 # classes and jars for the clients, Kafka Streams and Spring, the Go program, Node's modules, buf, Kafka Connect with
 # Debezium, and monitoring tools. Each is stored under a hash of its sources. If a tool is missing, its name is printed:
 # tests that need it are skipped, or fail in CI.
-# With `python`, it prepares only the Python environment; with `quick`, also Kafka's jars, as `make test` needs.
+# With `python`, it prepares only the Python environment, as `make test` needs.
 # With `debian`, it prepares the system that `make test-packages` boots.
 # With `ecosystem`, it prepares what these cases of `make test-ecosystem` need, or all cases. A missing tool is an error.
 set -euo pipefail
@@ -80,9 +80,7 @@ fi
 
 prepare python python3 "$suites/python/requirements.txt"
 if [ "${1:-}" = python ]; then report_missing; exit; fi
-# The tests encode requests with the schemas in Kafka's jars.
 if command -v mvn > /dev/null; then compat-tests/peers/kafka-peer libs > /dev/null; else missing+=("Kafka's jars: there is no mvn"); fi
-if [ "${1:-}" = quick ]; then report_missing; exit; fi
 prepare streams "javac mvn" "$streams/pom.xml" "$streams/src"
 prepare spring "javac mvn" "$ecosystem/spring/pom.xml"
 prepare outbox "java mvn" "$outbox/pom.xml"

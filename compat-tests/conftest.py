@@ -153,6 +153,11 @@ def pytest_configure(config: pytest.Config) -> None:
     processes.clean_up_on_sigterm()
 
 
+def pytest_collection_finish() -> None:
+    # The garbage collection after each test would spend a tenth of a second on the modules and the collected tests.
+    gc.freeze()
+
+
 def pytest_unconfigure(config: pytest.Config) -> None:
     if temporary := config.stash.get(TEMPORARY, None):
         clean_up(temporary)

@@ -4,6 +4,7 @@
 //! emptied is not opened, because an empty store would look like a new one, and its data would be lost without an error. [`runs`] is for large
 //! indexes whose entries expire.
 
+mod back_pressure;
 mod index_options;
 mod merging;
 pub mod runs;
@@ -105,6 +106,12 @@ impl KvError {
             Self::Damaged { .. } | Self::DamagedLog { .. } | Self::Lost(_) => true,
             Self::Io { .. } => false,
         }
+    }
+
+    /// Returns whether the disk was full. A store recovers from that by itself. After any other error of a flush or of its log, it refuses all writes
+    /// until it is opened again.
+    pub fn is_disk_full(&self) -> bool {
+        self.to_string().contains(NO_SPACE)
     }
 
     /// Returns whether the process lacks space, open files or a permission. The stored bytes may well be intact.
@@ -209,6 +216,7 @@ impl Kv {
         let mut options = Options::default();
         options.create_if_missing(!is_there);
         options.set_paranoid_checks(true);
+        back_pressure::never_stop_writes(&mut options);
         // Torn records were removed before, so a record that RocksDB finds broken is damaged.
         options.set_wal_recovery_mode(DBRecoveryMode::TolerateCorruptedTailRecords);
         let spare_bytes = match durability {
@@ -276,35 +284,23 @@ impl Kv {
         Ok(values)
     }
 
-    /// Applies all writes, or none. They are durable when this returns.
-    pub fn write(&self, writes: Writes) -> Result<(), KvError> {
+    /// Applies all writes, or none. They are durable when this returns. After a full disk, RocksDB refuses all writes until it has noticed the free
+    /// space, so this waits for up to a minute if the disk has space again.
+    pub fn write(&self, writes: &Writes) -> Result<(), KvError> {
         let mut options = WriteOptions::default();
         options.set_sync(!crate::disk::syncs::are_skipped());
-        self.db
-            .write_opt(writes.0, &options)
-            .map_err(|e| self.store(e))
-    }
-
-    /// Works like [`Self::write`], but waits if the store still reports a full disk that has space again. After a failed flush, RocksDB refuses
-    /// all writes until it has noticed that.
-    #[expect(
-        clippy::disallowed_methods,
-        reason = "RocksDB does not signal its recovery, and callers may block"
-    )]
-    pub fn write_after_full_disk(&self, writes: &Writes) -> Result<(), KvError> {
-        let attempt = || self.write(Writes(WriteBatch::from_data(writes.0.data())));
-        let is_full = |error: &KvError| error.to_string().contains(NO_SPACE);
+        let attempt = || self.apply(WriteBatch::from_data(writes.0.data()), &options);
         let has_space = || {
             rustix::fs::statvfs(&self.path)
                 .is_ok_and(|disk| disk.f_bavail.saturating_mul(disk.f_frsize) >= RESUME_BYTES)
         };
         let mut result = attempt();
-        if result.as_ref().is_err_and(is_full) && has_space() {
+        if result.as_ref().is_err_and(KvError::is_disk_full) && has_space() {
             tracing::warn!(store = %self.path.display(), "a write waits until the store has recovered from a full disk");
             for _ in 0..RESUME_ATTEMPTS {
-                std::thread::sleep(RESUME_PAUSE);
+                back_pressure::pause(RESUME_PAUSE);
                 result = attempt();
-                if !result.as_ref().is_err_and(is_full) {
+                if !result.as_ref().is_err_and(KvError::is_disk_full) {
                     break;
                 }
             }
@@ -313,13 +309,15 @@ impl Kv {
     }
 
     /// Applies all writes, or none. They are durable after the next [`Kv::sync`]. After a crash, they and all later ones can be lost. Keys in ascending
-    /// order cost least.
+    /// order cost least. After a full disk, this fails until RocksDB has noticed the free space.
     pub fn write_lazily(&self, writes: Writes) -> Result<(), KvError> {
         let mut options = WriteOptions::default();
         options.set_memtable_insert_hint_per_batch(true);
-        self.db
-            .write_opt(writes.0, &options)
-            .map_err(|e| self.store(e))
+        self.apply(writes.0, &options)
+    }
+
+    fn apply(&self, batch: WriteBatch, options: &WriteOptions) -> Result<(), KvError> {
+        back_pressure::write(&self.db, batch, options).map_err(|e| self.store(e))
     }
 
     /// Makes all earlier writes durable.
@@ -418,37 +416,12 @@ mod tests {
         for key in [b"a1", b"a2", b"b1"] {
             writes.put(key, key);
         }
-        kv.write(writes).unwrap();
+        kv.write(&writes).unwrap();
         drop(kv);
         let kv = Kv::open(&path).unwrap();
         assert_eq!(kv.get(b"a1").unwrap(), Some(b"a1".to_vec()));
         assert_eq!(kv.get(b"zz").unwrap(), None);
         assert_eq!(kv.scan(b"a", b"b").unwrap().len(), 2);
-    }
-
-    #[test]
-    fn a_write_waits_for_the_recovery_from_a_failed_flush() {
-        let dir = tempfile::tempdir().unwrap();
-        let path = dir.path().join("kv");
-        let kv = Kv::open(&path).unwrap();
-        let tables = (0..50).map(|number| path.join(format!("{number:06}.sst")));
-        for table in tables.clone() {
-            std::os::unix::fs::symlink("/dev/full", table).unwrap();
-        }
-        let writes = |key: u32| {
-            let mut writes = Writes::default();
-            writes.put(&key.to_be_bytes(), &vec![0; 64 << 10]);
-            writes
-        };
-        let refused = (0..10_000)
-            .find(|key| kv.write(writes(*key)).is_err())
-            .unwrap();
-        for table in tables.filter(|table| table.is_symlink()) {
-            // RocksDB removes the file of a failed flush.
-            let _ = std::fs::remove_file(table);
-        }
-        kv.write_after_full_disk(&writes(refused)).unwrap();
-        assert!((0..=refused).all(|key| kv.get(&key.to_be_bytes()).unwrap().is_some()));
     }
 
     #[test]

@@ -26,12 +26,12 @@ use std::{
 
 use rocksdb::{
     BoundColumnFamily, Cache, DBWithThreadMode, IngestExternalFileOptions, IteratorMode,
-    MultiThreaded, Options, ReadOptions, SstFileWriter, WriteBatch, properties,
+    MultiThreaded, Options, ReadOptions, SstFileWriter, WriteBatch, WriteOptions, properties,
 };
 use serde::{Deserialize, Serialize};
 
 use self::options::{READAHEAD_BYTES, options};
-use super::{KvError, merging::Merging};
+use super::{KvError, back_pressure, merging::Merging};
 use crate::{checkpoint, disk::RealDisk, sealed};
 
 type Db = DBWithThreadMode<MultiThreaded>;
@@ -240,7 +240,12 @@ impl Runs {
         for (name, value) in marks {
             writes.put(mark_key(name), value);
         }
-        self.db.write(writes).map_err(|source| self.store(source))
+        self.write(writes)
+    }
+
+    fn write(&self, writes: WriteBatch) -> Result<(), KvError> {
+        back_pressure::write(&self.db, writes, &WriteOptions::default())
+            .map_err(|source| self.store(source))
     }
 
     /// Returns the value of a mark.
@@ -275,15 +280,14 @@ impl Runs {
         for name in marks {
             writes.delete(mark_key(name));
         }
-        let failed = |source| self.store(source);
-        self.db.write(writes).map_err(failed)?;
+        self.write(writes)?;
         // Removes files that only have entries of this owner at once. The next merge removes its entries from other files.
-        self.db.delete_file_in_range(from, to).map_err(failed)?;
-        let column = self.column();
-        if let Some(column) = column {
-            self.db.delete_range_cf(&column, from, to).map_err(failed)?;
-        }
-        Ok(())
+        self.db
+            .delete_file_in_range(from, to)
+            .map_err(|source| self.store(source))?;
+        let mut writes = WriteBatch::default();
+        writes.delete_range(from, to);
+        self.write(writes)
     }
 
     /// Makes earlier removals durable.

@@ -186,7 +186,7 @@ mod tests {
             *begin = log().map_or(0, |log| fs::read(log).unwrap().len());
             let mut writes = Writes::default();
             writes.put(key.as_bytes(), &vec![7; len]);
-            kv.write(writes).unwrap();
+            kv.write(&writes).unwrap();
         }
         drop(kv);
         let log = log().unwrap();

@@ -8,7 +8,7 @@ use rocksdb::{
 };
 
 use super::{MARKS, OWNER_LEN, Owner, Rule, Value};
-use crate::kv::{index_options::BITS_PER_KEY, merging::Merging};
+use crate::kv::{back_pressure, index_options::BITS_PER_KEY, merging::Merging};
 
 const BLOCK_BYTES: usize = 4 << 10;
 /// The largest size of merged files. The removal of an owner can delete whole files.
@@ -51,7 +51,7 @@ pub(super) fn options(cache: &Cache, rule: Rule, merging: Arc<Merging>) -> Optio
     options.set_level_zero_file_num_compaction_trigger(FILES);
     // An unmerged run makes lookups a little slower. A run that is not added stays in memory, which is worse.
     options.set_level_zero_slowdown_writes_trigger(i32::MAX);
-    options.set_level_zero_stop_writes_trigger(i32::MAX);
+    back_pressure::never_stop_writes(&mut options);
     // A merge reads two dozen files or more, and reads ahead in each.
     options.set_compaction_readahead_size(READAHEAD_BYTES);
     options.set_target_file_size_base(FILE_BYTES);

@@ -224,9 +224,7 @@ impl Files {
             self.save(vote, last)?;
         }
         if let Some(writes) = writes {
-            self.kv
-                .write_after_full_disk(&writes)
-                .map_err(io::Error::other)?;
+            self.kv.write(&writes).map_err(io::Error::other)?;
         }
         let saved = self.hard_state.get();
         if (saved.vote, saved.last_log) != (vote, last) {

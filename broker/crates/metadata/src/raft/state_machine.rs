@@ -93,8 +93,7 @@ impl SnapshotStore {
             let mut writes = Writes::default();
             let json = serde_json::to_vec(&stored).map_err(io::Error::other)?;
             writes.put(SNAPSHOT, &json);
-            kv.write_after_full_disk(&writes)
-                .map_err(io::Error::other)?;
+            kv.write(&writes).map_err(io::Error::other)?;
             *covered = stored.meta.last_log_id;
             Ok(())
         })

@@ -86,6 +86,6 @@ impl StoppedMetadata {
         // New nodes must get the snapshot: the entries do not lead to its image.
         writes.put(PURGED, &serde_json::to_vec(&self.last).map_err(not_agreed)?);
         writes.delete_range(&[ENTRY], &[ENTRY + 1]);
-        Ok(self.kv.write(writes)?)
+        Ok(self.kv.write(&writes)?)
     }
 }

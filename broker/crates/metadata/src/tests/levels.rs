@@ -87,7 +87,7 @@ async fn a_snapshot_keeps_earlier_releases_out_and_one_of_a_later_level_is_refus
     stored["image"] = image_of_level(later);
     let mut writes = Writes::default();
     writes.put(b"s", &serde_json::to_vec(&stored).unwrap());
-    kv.write(writes).unwrap();
+    kv.write(&writes).unwrap();
     let opened = StateMachine::open(kv).unwrap_err();
     for why in [installed.unwrap_err().to_string(), opened.to_string()] {
         assert!(why.contains("start the node with a later release"), "{why}");

@@ -145,6 +145,7 @@ pub fn problems(broker: &Broker) -> Vec<Problem> {
     let mut found = not_ready_because(broker);
     found.extend(damage::lost_ids(broker));
     found.extend(broker.registry.disk_bytes().and_then(disk));
+    found.extend(unwritable_key_index(broker));
     let now_ms = broker.clock.wall();
     found.extend(damage::problems(broker));
     for partition in broker.registry.online() {
@@ -205,6 +206,17 @@ pub fn problems(broker: &Broker) -> Vec<Problem> {
     found.extend(late_backup(broker));
     truncate(&mut found);
     found
+}
+
+fn unwritable_key_index(broker: &Broker) -> Option<Problem> {
+    let error = broker.registry.key_index_error()?;
+    let (reason, fix) = if error.is_disk_full() {
+        (Reason::DiskLow, "free disk space")
+    } else {
+        (Reason::TaskFailed, "fix the cause, and restart the node")
+    };
+    let why = format!("records with schedule keys are refused: {error}; {fix}");
+    Some(problem(reason, "", why))
 }
 
 fn late_backup(broker: &Broker) -> Option<Problem> {

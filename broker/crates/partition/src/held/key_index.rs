@@ -58,6 +58,7 @@ pub struct KeyIndex {
     /// The approximate number of keys after the last sweep.
     left_by_sweep: AtomicU64,
     is_damaged: AtomicBool,
+    has_failed_write: AtomicBool,
 }
 
 /// The entry of a schedule key in the index.
@@ -87,10 +88,21 @@ pub(crate) struct NewKey {
 impl KeyIndex {
     /// Writes to the store. The next sync counts it.
     fn write(&self, store: &Kv, writes: Writes) -> Result<(), KvError> {
-        self.checked(match &self.syncs {
+        let written = match &self.syncs {
             Some(syncs) => syncs.write(store, writes),
             None => store.write_lazily(writes),
-        })
+        };
+        self.has_failed_write
+            .store(written.is_err(), Ordering::Relaxed);
+        self.checked(written)
+    }
+
+    /// Returns why the index refuses writes. After a failed write, an empty one finds out whether the store has recovered. Blocks on the disk.
+    pub fn write_error(&self) -> Option<KvError> {
+        if !self.has_failed_write.load(Ordering::Relaxed) {
+            return None;
+        }
+        self.write(&*self.existing()?, Writes::default()).err()
     }
 
     /// Lets the next start build the index again if a result shows damage.

@@ -16,7 +16,7 @@ use std::{
 use common::{Retry, units::PartitionKey};
 use metadata::{Image, PartitionState, Topic};
 use replication::repair::Condition;
-use storage::{checkpoint, disk::read_all, journal, log::Log};
+use storage::{checkpoint, disk::read_all, journal, kv::KvError, log::Log};
 use tokio::time::Instant;
 use tracing::{info, warn};
 
@@ -143,6 +143,11 @@ impl Registry {
     /// Returns whether an index of the node is damaged. Only a start builds it again.
     pub fn has_damaged_index(&self) -> bool {
         self.options.keys.is_damaged() || self.options.dedup.is_damaged()
+    }
+
+    /// Returns why the index of schedule keys refuses writes. Blocks on the disk.
+    pub fn key_index_error(&self) -> Option<KvError> {
+        self.options.keys.write_error()
     }
 
     /// Returns whether a start has given up a damaged journal, so that any log may lack its end.

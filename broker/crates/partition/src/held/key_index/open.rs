@@ -30,6 +30,7 @@ impl KeyIndex {
             run: Uuid::new_v4().as_u64_pair().1,
             left_by_sweep: AtomicU64::new(0),
             is_damaged: AtomicBool::new(false),
+            has_failed_write: AtomicBool::new(false),
         })
     }
 

@@ -60,6 +60,25 @@ fn an_older_record_does_not_hide_that_the_index_is_ahead() {
 }
 
 #[test]
+fn a_failed_write_is_reported_only_while_the_index_refuses_writes() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("keys");
+    let index = KeyIndex::open(path.clone()).unwrap();
+    put(&index, b"k", 1);
+    index.has_failed_write.store(true, Ordering::Relaxed);
+    assert!(index.write_error().is_none());
+    // The next flush fails, because a device cannot be synced.
+    for number in 0..50 {
+        std::os::unix::fs::symlink("/dev/null", path.join(format!("{number:06}.sst"))).unwrap();
+    }
+    let key = Bytes::from(vec![0; 64 << 10]);
+    let refused = (0..10_000).find_map(|_| index.remove_all(PARTITION, [&key].into_iter()).err());
+    let reported = index.write_error().unwrap();
+    assert_eq!(reported.to_string(), refused.unwrap().to_string());
+    assert!(!reported.is_disk_full());
+}
+
+#[test]
 fn the_timers_are_removed_once_if_the_index_is_lost() {
     let dir = tempfile::tempdir().unwrap();
     let data_dir = DataDir::open(dir.path(), NodeId(1)).unwrap();

@@ -143,14 +143,7 @@ impl<S: Shard> Coordinator<S> {
                 _ => None,
             })
             .collect();
-        let image = self.options.metadata.image();
-        let node = self.options.registry.node_id();
-        let led_here = topic.map_or(0, |(topic, count)| {
-            let keys = (0..count).map(|index| PartitionKey { topic, index });
-            keys.filter(|key| image.leader_of(*key) == Some(node))
-                .count()
-        });
-        let is_all_there = wanted.len() >= led_here;
+        let is_all_there = wanted.len() >= self.led_here().len();
         let mut missing = Vec::new();
         {
             let mut shards = self.shards.lock();

@@ -8,6 +8,7 @@
 
 mod batch;
 mod error;
+mod first_load;
 mod follow;
 pub mod group;
 mod load;

@@ -6,6 +6,7 @@ use std::{
         Arc,
         atomic::{AtomicBool, AtomicI64, Ordering::Relaxed},
     },
+    time::Duration,
 };
 
 use common::{
@@ -21,12 +22,15 @@ use storage::{
     log::{FirstBatch, Guard, Origin, Unit},
 };
 use tokio::{sync::Notify, time::Instant};
-use tracing::error;
+use tracing::{error, warn};
 
 use crate::{
-    CoordinatorError, Decided, KeyValue, Now, Shard, batch, removals::UnwrittenRemovals,
-    run_for_each,
+    CoordinatorError, Decided, KeyValue, Now, Shard, batch, first_load::FirstLoad,
+    removals::UnwrittenRemovals, run_for_each,
 };
+
+/// How long a request waits until a new coordinator is loaded.
+const FIRST_LOAD_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The parts of the node that a coordinator uses.
 #[derive(Clone, Debug)]
@@ -55,6 +59,7 @@ pub struct Coordinator<S: Shard> {
     pub(super) followed: Notify,
     /// The deadline until which the task sleeps.
     pub(super) planned: AtomicI64,
+    first_load: FirstLoad,
 }
 
 impl<S: Shard> std::fmt::Debug for Coordinator<S> {
@@ -131,6 +136,7 @@ impl<S: Shard> Coordinator<S> {
             look: AtomicBool::new(true),
             followed: Notify::new(),
             planned: AtomicI64::new(i64::MAX),
+            first_load: FirstLoad::default(),
         })
     }
 
@@ -183,8 +189,22 @@ impl<S: Shard> Coordinator<S> {
         }
     }
 
+    /// Waits a short time until this node has loaded its shards for the first time.
+    pub async fn first_load(&self) {
+        let topic = self.topic().map(|(topic, _)| topic);
+        let loading = self
+            .first_load
+            .wait(topic, FIRST_LOAD_TIMEOUT, self.loaded());
+        if !loading.await {
+            warn!(
+                topic = self.options.topic,
+                "a new coordinator takes long to load"
+            );
+        }
+    }
+
     /// Waits until all partitions are loaded.
-    pub async fn loaded(&self) {
+    async fn loaded(&self) {
         // Partitions may have been opened after the task has looked for them.
         self.look.store(true, Relaxed);
         self.wake.notify_one();
@@ -198,19 +218,23 @@ impl<S: Shard> Coordinator<S> {
     }
 
     fn is_loaded(&self) -> bool {
+        self.topic().is_some()
+            && self.led_here().iter().all(|key| {
+                let hosted = self.shards.lock().get(key).map(Arc::clone);
+                hosted.is_some_and(|hosted| blocking::lock_in_place(&hosted.shard).is_some())
+            })
+    }
+
+    /// Returns the partitions whose leader is this node in the metadata, whether they are loaded or not.
+    pub fn led_here(&self) -> Vec<PartitionKey> {
         let Some((topic, count)) = self.topic() else {
-            return false;
+            return Vec::new();
         };
         let image = self.options.metadata.image();
         let node = self.options.registry.node_id();
-        (0..count).all(|index| {
-            let key = PartitionKey { topic, index };
-            if image.leader_of(key) != Some(node) {
-                return true;
-            }
-            let hosted = self.shards.lock().get(&key).map(Arc::clone);
-            hosted.is_some_and(|hosted| blocking::lock_in_place(&hosted.shard).is_some())
-        })
+        let keys = (0..count).map(|index| PartitionKey { topic, index });
+        keys.filter(|key| image.leader_of(*key) == Some(node))
+            .collect()
     }
 
     /// Reads the state of a shard.
@@ -226,13 +250,6 @@ impl<S: Shard> Coordinator<S> {
 
     /// Reads all shards that this node coordinates. Fails if one of them is not loaded yet.
     pub fn read_all<R>(&self, look: impl Fn(&S) -> R) -> Result<Vec<R>, CoordinatorError> {
-        let Some((topic, count)) = self.topic() else {
-            return Ok(Vec::new());
-        };
-        let image = self.options.metadata.image();
-        let node = self.options.registry.node_id();
-        let keys = (0..count).map(|index| PartitionKey { topic, index });
-        let led_here = keys.filter(|key| image.leader_of(*key) == Some(node));
         let read = |key: PartitionKey| match self.read(key.index, &look) {
             // The partition is opened a little later than the metadata names a new leader.
             Err(CoordinatorError::NotHere) if !self.is_offline(key) => {
@@ -240,7 +257,7 @@ impl<S: Shard> Coordinator<S> {
             }
             read => read,
         };
-        led_here.map(read).collect()
+        self.led_here().into_iter().map(read).collect()
     }
 
     /// Returns what `read` returns, once everything that it can have seen in the state of a shard is committed.

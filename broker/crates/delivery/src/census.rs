@@ -17,27 +17,25 @@ const AGE_INTERVAL: Duration = Duration::from_secs(10);
 const AGES_MAX: usize = 100;
 
 impl DeliveryContext {
-    /// Calls `each` with the group, the topic, the partition and the progress of all that this node stores.
-    fn each_progress(&self, mut each: impl FnMut(&str, &str, PartitionKey, &Progress)) {
-        let image = self.store.metadata.image();
-        // Other nodes have the shards of a node that is cut off.
-        for shard in self
-            .store
-            .shards()
-            .filter(|_| self.store.registry.lease().is_valid())
-        {
-            self.store.read(shard, |group, key, progress| {
+    /// Calls `each` with the group, the topic, the partition and the progress of all that this node stores. Returns false if a shard is not
+    /// loaded yet, or if the node is cut off.
+    fn each_progress(&self, mut each: impl FnMut(&str, &str, PartitionKey, &Progress)) -> bool {
+        let (image, mut is_complete) = (self.store.metadata.image(), true);
+        for shard in self.store.own_shards() {
+            let read = self.store.read(shard, |group, key, progress| {
                 if let Some(topic) = image.topic_by_id(key.topic) {
                     each(group, &topic.name, key, progress);
                 }
             });
+            is_complete &= read.is_some();
         }
+        is_complete
     }
 
     /// Sets the gauges of the groups that this node stores, and adds their lag to `census`.
     pub fn count(&self, census: &mut Census, ends: &VisibleEnds) {
         let (mut waiting, mut unsent, mut problems, mut full) = (0, 0, 0, 0);
-        self.each_progress(|group, topic, key, progress| {
+        let is_complete = self.each_progress(|group, topic, key, progress| {
             let reached = (key.index, progress.end, progress.lag(&(0..progress.end)));
             census.lag(group, topic, [reached].into_iter(), ends);
             let parked = &progress.parked;
@@ -47,6 +45,7 @@ impl DeliveryContext {
             let count = usize::try_from(parked.waiting + parked.given_up).unwrap_or(0);
             full += i64::from(count > 0 && count >= self.config_of(group).parked_max);
         });
+        census.lacks_groups |= !is_complete;
         let metrics = self.metrics.shares();
         metrics.waiting.set(waiting);
         metrics.unsent.set(unsent);

@@ -219,6 +219,8 @@ fn values_of_led_partitions(broker: &Broker, request: &[u8]) -> PartitionValues 
     };
     let online = broker.registry.online().into_iter();
     online
+        // A new leader has too low an end.
+        .filter(|p| request != ENDS || p.knows_committed())
         .map(|p| (p.key.topic, p.key.index, number(&p)))
         .collect()
 }

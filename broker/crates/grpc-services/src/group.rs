@@ -93,12 +93,22 @@ impl Service {
         )))
     }
 
+    /// Returns a group; `None` only if its coordinator knows that it does not exist.
+    fn listed(&self, id: &str) -> Result<Option<Listed>, Status> {
+        self.check_coordinator(id)?;
+        self.broker.groups.find(id).map_err(|error| match error {
+            Kafka::NotCoordinator if self.nodes.is_some() => not_leader(format!(
+                "the group '{id}' has no coordinator now; try again"
+            )),
+            error => kafka::error_status(error, None),
+        })
+    }
+
     fn find(&self, id: &str) -> Result<Listed, Status> {
         if id.is_empty() {
             return Err(invalid("group_id", "this field is required"));
         }
-        self.check_coordinator(id)?;
-        let found = self.all()?.into_iter().find(|group| group.group == id);
+        let found = self.listed(id)?;
         found.ok_or_else(|| kafka::error_status(Kafka::GroupIdNotFound, None))
     }
 
@@ -274,10 +284,10 @@ impl Service {
             let ready = kafka_handlers::internal_topics::ensure_offsets(&self.broker).await;
             ready.map_err(|error| kafka::error_status(error, None))?;
         }
-        self.check_coordinator(&request.group_id)?;
+        let found = self.listed(&request.group_id)?;
         let target = request.target.as_ref();
         let target = target.ok_or_else(|| invalid("target", "this field is required"))?;
-        match self.all()?.iter().find(|g| g.group == request.group_id) {
+        match found {
             Some(group) if group.kind == share_group::KIND => {
                 let why = "this is a share group; reset it with chronosctl group seek";
                 return Err(invalid("group_id", why));
@@ -481,6 +491,8 @@ impl GroupService for Service {
         let fits = |wanted: &[String], is: &str| {
             wanted.is_empty() || wanted.iter().any(|w| w.eq_ignore_ascii_case(is))
         };
+        // With older metadata than the node that asks, this one would leave out the shards that it has just got.
+        self.broker.catch_up().await;
         let groups = self.all()?;
         let sees_all = caller.may(Operation::Describe, Resource::CLUSTER);
         let groups = groups

@@ -35,6 +35,6 @@ pub(super) async fn list(
     });
     Ok(pb::ListGroupLagsResponse {
         lags: lags.collect(),
-        incomplete: census.left_out > 0,
+        incomplete: census.left_out > 0 || census.lacks_groups,
     })
 }

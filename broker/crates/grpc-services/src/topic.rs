@@ -24,7 +24,7 @@ use tonic::{Code, Request, Response, Status};
 use super::{
     access::caller_of,
     conversions,
-    errors::{invalid, status, topic_not_found},
+    errors::{invalid, is_not_leader, status, topic_not_found},
     idempotency::RequestCache,
     kafka::{self, only, text},
     lookup, pages, produce, settings,
@@ -167,6 +167,11 @@ impl Service {
             Some(Slot::Offline { why, .. }) => pb::Partition {
                 online: false,
                 offline_reason: why.to_string(),
+                ..message
+            },
+            Some(Slot::Following(_)) if self.leads(topic, index) => pb::Partition {
+                online: false,
+                offline_reason: "this node begins to lead the partition".into(),
                 ..message
             },
             // The copy of this node is a little behind the leader's log.
@@ -456,8 +461,15 @@ impl TopicService for Service {
     ) -> Result<Response<pb::GetPartitionResponse>, Status> {
         let request = request.into_inner();
         let topic = self.find(&request.topic)?;
-        if let Ok(led) = lookup::partition(&self.broker, &request.topic, request.partition) {
-            lookup::check_end(&led)?;
+        let leader = self.broker.metadata.image().leader_of(PartitionKey {
+            topic: topic.id,
+            index: request.partition,
+        });
+        match lookup::partition(&self.broker, &request.topic, request.partition) {
+            Ok(led) => lookup::check_end(&led)?,
+            // Only the leader knows the offsets and the held records.
+            Err(status) if leader.is_some() && is_not_leader(&status) => return Err(status),
+            Err(_offline) => {}
         }
         let partition = self.partition(&topic, request.partition);
         let partition = partition.ok_or_else(|| {

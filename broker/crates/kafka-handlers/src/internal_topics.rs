@@ -1,17 +1,13 @@
 //! The topics in which the node stores groups and transactions. They are created when they are first needed, and clients cannot write to
-//! them.
+//! them. Each request that needs a new topic waits for its first load, not only the request that has created it.
 
-use std::{collections::BTreeMap, future::Future, time::Duration};
+use std::collections::BTreeMap;
 
 use coordinators::group::Refused;
 use data_plane::{Broker, api::error_code::Kafka};
 use metadata::{CONSUMER_OFFSETS, SHARE_GROUP_STATE, TRANSACTION_STATE};
-use tokio::time::timeout;
 
 use super::auto_create::{self, Wish};
-
-/// How long a request waits until a new coordinator is loaded.
-const LOAD_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Creates the topic of groups if it does not exist.
 pub async fn ensure_offsets(broker: &Broker) -> Result<(), Kafka> {
@@ -21,8 +17,8 @@ pub async fn ensure_offsets(broker: &Broker) -> Result<(), Kafka> {
         ("compression.type", "producer".to_owned()),
         ("segment.bytes", config.topic_segment_bytes.to_string()),
     ];
-    let made = ensure(broker, CONSUMER_OFFSETS, config.topic_partitions, configs).await?;
-    wait_if(made, broker.groups.loaded()).await;
+    ensure(broker, CONSUMER_OFFSETS, config.topic_partitions, configs).await?;
+    broker.groups.first_load().await;
     Ok(())
 }
 
@@ -34,8 +30,8 @@ pub(super) async fn ensure_transactions(broker: &Broker) -> Result<(), Kafka> {
         ("compression.type", "uncompressed".to_owned()),
         ("segment.bytes", config.topic_segment_bytes.to_string()),
     ];
-    let made = ensure(broker, TRANSACTION_STATE, config.topic_partitions, configs).await?;
-    wait_if(made, broker.transactions.loaded()).await;
+    ensure(broker, TRANSACTION_STATE, config.topic_partitions, configs).await?;
+    broker.transactions.first_load().await;
     Ok(())
 }
 
@@ -45,27 +41,44 @@ pub async fn ensure_share_state(broker: &Broker) -> Result<(), Refused> {
         return Err(Refused::new(Kafka::InvalidRequest, why));
     }
     let partitions = broker.config.get().groups.share.topic_partitions;
-    let made = ensure(broker, SHARE_GROUP_STATE, partitions, Vec::new()).await?;
-    wait_if(made, broker.share_state().loaded()).await;
+    ensure(broker, SHARE_GROUP_STATE, partitions, Vec::new()).await?;
+    broker.share_state().first_load().await;
     Ok(())
 }
 
-/// Waits until a new coordinator is loaded. This takes less time than a client that finds it loading waits before it retries.
-async fn wait_if(made: bool, loaded: impl Future<Output = ()>) {
-    if made && timeout(LOAD_TIMEOUT, loaded).await.is_err() {
-        tracing::warn!("a new coordinator takes long to load");
-    }
+/// Returns what this node has listed of the shards of a topic, or the error for a client that lists those of all nodes.
+pub(super) fn check_list<T>(
+    broker: &Broker,
+    topic: &str,
+    listed: Result<T, Kafka>,
+) -> Result<T, Kafka> {
+    let image = broker.metadata.image();
+    let mut shards = image
+        .topics
+        .get(topic)
+        .into_iter()
+        .flat_map(|topic| &topic.partitions);
+    list_result(shards.all(|shard| shard.leader.is_some()), listed)
 }
 
-/// Creates a topic if it does not exist. Returns whether it did so.
+/// No node lists a shard without a leader, so a client would take the sum of the lists for complete. A list has no coordinator that the
+/// client could look up again, so Kafka's clients do not expect `NOT_COORDINATOR`.
+fn list_result<T>(has_all_leaders: bool, listed: Result<T, Kafka>) -> Result<T, Kafka> {
+    if !has_all_leaders || matches!(listed, Err(Kafka::NotCoordinator)) {
+        return Err(Kafka::CoordinatorNotAvailable);
+    }
+    listed
+}
+
+/// Creates a topic if it does not exist.
 async fn ensure(
     broker: &Broker,
     topic: &str,
     partitions: i32,
     configs: Vec<(&str, String)>,
-) -> Result<bool, Kafka> {
+) -> Result<(), Kafka> {
     if broker.metadata.image().topics.contains_key(topic) {
-        return Ok(false);
+        return Ok(());
     }
     let wish = Wish {
         name: topic.to_owned(),
@@ -78,10 +91,28 @@ async fn ensure(
             .collect::<BTreeMap<_, _>>(),
     };
     match auto_create::create(broker, wish).await {
-        Ok(()) | Err((Kafka::TopicAlreadyExists, _)) => Ok(true),
+        Ok(()) | Err((Kafka::TopicAlreadyExists, _)) => Ok(()),
         Err((code, why)) => {
             tracing::warn!(topic, ?code, why, "cannot be made");
             Err(Kafka::CoordinatorNotAvailable)
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_list_fails_while_a_shard_has_no_coordinator() {
+        let unavailable: Result<(), _> = Err(Kafka::CoordinatorNotAvailable);
+        let loading: Result<(), _> = Err(Kafka::CoordinatorLoadInProgress);
+        assert_eq!(list_result(true, Ok(())), Ok(()));
+        assert_eq!(list_result(false, Ok(())), unavailable);
+        assert_eq!(
+            list_result::<()>(true, Err(Kafka::NotCoordinator)),
+            unavailable
+        );
+        assert_eq!(list_result(true, loading), loading);
     }
 }

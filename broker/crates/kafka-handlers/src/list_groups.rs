@@ -7,7 +7,10 @@ use kafka_compat::protocol::{
     messages::{ListGroupsRequest, ListGroupsResponse, list_groups_response::ListedGroup},
     protocol::StrBytes,
 };
+use metadata::CONSUMER_OFFSETS;
 use security::acl::{Operation, Resource};
+
+use super::internal_topics::check_list;
 
 pub(super) fn handle(
     broker: &Broker,
@@ -20,7 +23,7 @@ pub(super) fn handle(
     let fits = |wanted: &HashSet<String>, value: &str| {
         wanted.is_empty() || wanted.contains(&value.to_ascii_lowercase())
     };
-    let groups = match broker.groups.list() {
+    let groups = match check_list(broker, CONSUMER_OFFSETS, broker.groups.list()) {
         Ok(groups) => groups,
         Err(code) => return ListGroupsResponse::default().with_error_code(code.code()),
     };

@@ -17,7 +17,10 @@ use kafka_compat::protocol::{
     },
     protocol::StrBytes,
 };
+use metadata::TRANSACTION_STATE;
 use security::acl::{Operation, Resource};
+
+use super::internal_topics::check_list;
 
 /// States that Kafka lists and that no id has here.
 const PASSING: [&str; 2] = ["PrepareEpochFence", "Dead"];
@@ -58,7 +61,8 @@ fn list(
             && pattern.as_ref().is_none_or(|p| p.is_match(&listed.id))
             && caller.may(Operation::Describe, Resource::transactional_id(&listed.id))
     };
-    let listed = broker.transactions.list()?.into_iter().filter(is_wanted);
+    let listed = check_list(broker, TRANSACTION_STATE, broker.transactions.list())?;
+    let listed = listed.into_iter().filter(is_wanted);
     let states = listed.map(|listed| {
         TransactionState::default()
             .with_transactional_id(TransactionalId(StrBytes::from_string(listed.id)))

@@ -34,6 +34,8 @@ pub struct Census {
     unread: BTreeMap<(String, String), Vec<Unread>>,
     /// The number of committed offsets that `lags` lacks, because there are too many, or their leader has not answered.
     pub left_out: usize,
+    /// Whether groups may be missing, because the node cannot read one of its shards now.
+    pub lacks_groups: bool,
     /// The number of offsets whose lag was asked for.
     looked_at: usize,
     /// The groups whose lag is computed; all if it is empty.

@@ -93,20 +93,16 @@ pub(super) async fn delete(visit: &Visit) -> Result<Plan> {
         .await?;
     let topic = checked.into_inner().topic.unwrap_or_default();
     let records = records_before(visit, &name, None).await;
-    let writers = browse::letter_states(&visit.api, &name)
-        .await
-        .unwrap_or_default()
-        .group_ids;
+    let writers = browse::letter_states(&visit.api, &name).await;
     let lags = pb::ListGroupLagsRequest {
         topics: vec![name.clone()],
         ..Default::default()
     };
-    let readers = visit
-        .api
-        .groups()
-        .list_group_lags(lags)
-        .await
-        .map_or(0, |found| found.get_ref().lags.len());
+    let lags = visit.api.groups().list_group_lags(lags).await;
+    let knows_groups =
+        writers.is_ok() && lags.as_ref().is_ok_and(|lags| !lags.get_ref().incomplete);
+    let writers = writers.unwrap_or_default().group_ids;
+    let readers = lags.map_or(0, |lags| lags.get_ref().lags.len());
     let jobs = visit
         .api
         .replay()
@@ -131,6 +127,7 @@ pub(super) async fn delete(visit: &Visit) -> Result<Plan> {
             ", among them " strong { (counted(topic.held, "held record")) } ". That cannot be undone."
         }
         @if readers > 0 { p { "It is read by " strong { (counted(readers, "group")) } "." } }
+        @if !knows_groups { p.notice.warning { "Not all groups are known now, so more of them may use this topic." } }
         @for job in jobs { p.notice.warning { "The replay job " (job.job_id) " needs this topic, and will fail." } }
         @for group in &writers { p.notice.warning { "The dead letters of " (group_link(group)) " go to this topic. They will wait until it exists again." } }
         @if topic.unavailable_partitions > 0 { p.notice.warning { "These numbers lack " (counted(topic.unavailable_partitions, "offline partition")) "." } }

@@ -67,7 +67,7 @@ impl Lags {
     pub(super) fn note(&self) -> Markup {
         let note = match &self.0 {
             Err(why) => format!("Lags are not known: {}", sentence(&why.message)),
-            Ok(response) if response.incomplete => "Some lags may be too low: a partition has no leader, or there are too many offsets to count.".into(),
+            Ok(response) if response.incomplete => "Some lags may be too low or missing: a partition has no leader, a coordinator is loading, or there are too many offsets to count.".into(),
             Ok(_) => return html! {},
         };
         html! { p.padded.muted { (note) } }
@@ -75,11 +75,12 @@ impl Lags {
 
     /// Returns the groups of one topic.
     pub(super) fn table(&self) -> Result<Markup> {
-        let lags = &self.0.as_ref().map_err(Clone::clone)?.lags;
+        let pb::ListGroupLagsResponse { lags, incomplete } =
+            self.0.as_ref().map_err(Clone::clone)?;
         let rows = html! { @for lag in lags.iter().take(ROWS) { tr { td.wrap { (group_link(&lag.group_id)) } td.number { (count(lag.lag)) } } } };
         Ok(html! {
-            @if lags.is_empty() { (parts::empty("No group reads this topic.", &html! { "A group appears when it has committed an offset." })) }
-            @else { (table("Groups of the topic", &["Group", "#Lag"], &rows)) }
+            @if !lags.is_empty() { (table("Groups of the topic", &["Group", "#Lag"], &rows)) }
+            @else if !*incomplete { (parts::empty("No group reads this topic.", &html! { "A group appears when it has committed an offset." })) }
             @if lags.len() > ROWS { p.padded.muted { (counted(lags.len() - ROWS, "more group")) " with less lag." } }
             (self.note())
         })

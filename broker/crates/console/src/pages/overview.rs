@@ -123,8 +123,12 @@ fn held_tiles(stats: &pb::GetScheduleStatsResponse) -> Markup {
         Some(ms @ ..10_000) => format!("{} ms", count(ms)),
         Some(ms) => spoken(ms),
     };
+    let remark = match stats.unavailable_partitions {
+        0 => format!("{} in the next hour", count(soon)),
+        offline => format!("or more: without {}", counted(offline, "offline partition")),
+    };
     html! {
-        (tile("Held records", count(stats.pending), format!("{} in the next hour", count(soon))))
+        (tile("Held records", count(stats.pending), remark))
         (tile("Overdue", count(stats.overdue), format!("held back by a rate limit: {}", count(stats.limited))))
         (tile("Lateness, p99", late(stats.lateness_p99), format!("median {}", late(stats.lateness_p50))))
     }

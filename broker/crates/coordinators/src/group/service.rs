@@ -38,9 +38,9 @@ impl Groups {
         self.0.run(stopped).await;
     }
 
-    /// Waits until all shards are loaded.
-    pub async fn loaded(&self) {
-        self.0.loaded().await;
+    /// Waits for the first load of the shards; see [`Coordinator::first_load`].
+    pub async fn first_load(&self) {
+        self.0.first_load().await;
     }
 
     pub(super) fn shard(&self, group: &str) -> Result<i32, Kafka> {
@@ -212,11 +212,23 @@ impl Groups {
         Ok(groups.into_iter().flatten().collect())
     }
 
-    /// Counts the groups and their lag. Groups that are not loaded yet are left out.
+    /// Returns the entry that a group has in the list; `None` if there is no such group. Only the shard of this group must be loaded.
+    pub fn find(&self, group: &str) -> Result<Option<Listed>, Kafka> {
+        let Some(partitions) = self.0.partitions() else {
+            return Ok(None);
+        };
+        let all = self
+            .0
+            .read(partition_of(group, partitions), GroupShard::list);
+        let mut all = all.map_err(|e| e.code())?.into_iter();
+        Ok(all.find(|listed| listed.group == group))
+    }
+
+    /// Counts the groups and their lag. Notes in `census` if some are not loaded yet.
     pub fn count(&self, census: &mut Census, ends: &VisibleEnds) {
-        for shard in 0..self.0.partitions().unwrap_or(0) {
-            // An error means that the shard is not loaded yet.
-            let _ = self.0.read(shard, |shard| shard.count(census, ends));
+        for key in self.0.led_here() {
+            let counted = self.0.read(key.index, |shard| shard.count(census, ends));
+            census.lacks_groups |= counted.is_err();
         }
     }
 

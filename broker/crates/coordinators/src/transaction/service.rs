@@ -102,9 +102,9 @@ impl Transactions {
         tokio::join!(coordinator, end_all);
     }
 
-    /// Waits until all transactions are loaded.
-    pub async fn loaded(&self) {
-        self.0.coordinator.loaded().await;
+    /// Waits for the first load of the shards; see [`Coordinator::first_load`].
+    pub async fn first_load(&self) {
+        self.0.coordinator.first_load().await;
     }
 
     fn shard(&self, id: &str) -> Result<i32, Kafka> {

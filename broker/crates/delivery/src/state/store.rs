@@ -60,9 +60,9 @@ impl StateStore {
         self.shards.run(stopped).await;
     }
 
-    /// Waits until the shards of this node are loaded.
-    pub async fn loaded(&self) {
-        self.shards.loaded().await;
+    /// Waits for the first load of the shards; see [`Coordinator::first_load`].
+    pub async fn first_load(&self) {
+        self.shards.first_load().await;
     }
 
     /// Lets a group fetch from partitions. Must succeed before a member learns that it has them.
@@ -114,6 +114,11 @@ impl StateStore {
     /// Returns the numbers of all shards.
     pub(crate) fn shards(&self) -> Range<i32> {
         0..self.shards.partitions().unwrap_or(0)
+    }
+
+    /// Returns the numbers of the shards that this node should serve.
+    pub(crate) fn own_shards(&self) -> impl Iterator<Item = i32> + use<> {
+        self.shards.led_here().into_iter().map(|key| key.index)
     }
 
     /// Calls `each` with each progress in a shard; `None` if this node does not serve it.

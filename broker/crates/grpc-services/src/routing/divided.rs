@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use common::units::NodeId;
 use futures::future::join_all;
-use metadata::Image;
+use metadata::{Image, PartitionState, Topic};
 use prost::Message;
 use proto::admin::v1 as pb;
 use tonic::{Status, codegen::http};
@@ -46,7 +46,7 @@ pub(super) trait Divided: Message + Default + Clone + 'static {
         Ok(part)
     }
 
-    /// Merges the responses of the leaders to the parts of this request. `unavailable` is the number of partitions without a leader.
+    /// Merges the responses of the leaders to the parts of this request. `unavailable` is the number of partitions without a leader, or with a new one.
     fn merge(
         &self,
         parts: Vec<(Self, Self::Response)>,
@@ -142,6 +142,19 @@ pub(super) fn all_leaders(image: &Image) -> (Vec<NodeId>, i32) {
     (counts.into_keys().collect(), leaderless)
 }
 
+/// Returns the number of partitions of a topic that have got another leader since. Both leaders can have left them out of their responses.
+pub(super) fn moved(before: &Topic, now: &Image) -> usize {
+    let now = now.topic_by_id(before.id);
+    now.map_or(0, |now| new_leaders(&before.partitions, &now.partitions))
+}
+
+/// A partition that had no leader is not counted here, because it is known to be missing.
+fn new_leaders(before: &[PartitionState], now: &[PartitionState]) -> usize {
+    let both = before.iter().zip(now);
+    both.filter(|(before, now)| before.leader.is_some() && before.leader_epoch != now.leader_epoch)
+        .count()
+}
+
 impl Cluster {
     /// Returns the node that can respond about these partitions alone; `None` if several lead them. Without a leader, this node returns the error.
     pub(super) fn only_leader(&self, image: &Image, topic: &str, only: &[i32]) -> Option<NodeId> {
@@ -191,7 +204,7 @@ impl Cluster {
     ) -> Result<Q::Response, Status> {
         let topic = request.topic();
         let Progress { done, left } = progress;
-        let (parts, unavailable) = if topic.is_empty() {
+        let (parts, mut unavailable) = if topic.is_empty() {
             let (leaders, unavailable) = all_leaders(image);
             let parts = leaders.into_iter().map(|leader| (leader, request.clone()));
             (parts.collect::<Vec<_>>(), unavailable)
@@ -233,6 +246,11 @@ impl Cluster {
             }
         }
         let Some(failed) = failed else {
+            if topic.is_empty() {
+                let now = self.image();
+                let count: usize = image.topics.values().map(|topic| moved(topic, &now)).sum();
+                unavailable = unavailable.saturating_add(count.try_into().unwrap_or(i32::MAX));
+            }
             return request.merge(std::mem::take(done), unavailable);
         };
         if topic.is_empty() {
@@ -364,5 +382,21 @@ impl Divided for pb::EstimateReplayRequest {
         }
         sum.offsets.sort_by_key(|range| range.partition);
         Ok(sum)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_partition_that_has_moved_and_returned_may_be_missing() {
+        let led = PartitionState::new(vec![NodeId(1), NodeId(2)]);
+        let (mut returned, mut leaderless) = (led.clone(), led.clone());
+        returned.leader_epoch += 2;
+        leaderless.leader = None;
+        let before = [led.clone(), led.clone(), leaderless];
+        assert_eq!(new_leaders(&before, &before), 0);
+        assert_eq!(new_leaders(&before, &[led, returned.clone(), returned]), 1);
     }
 }

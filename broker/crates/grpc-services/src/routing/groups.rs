@@ -13,10 +13,10 @@ use tonic::{Status, codegen::http};
 use super::{
     Cluster,
     call::Call,
-    divided::{ByLeader, Divided, by_leader, no_leader},
+    divided::{ByLeader, Divided, by_leader, moved, no_leader},
     leader_of, response,
 };
-use crate::{data::Body, pages};
+use crate::{data::Body, errors::not_leader, pages};
 
 /// Returns the id of the node that coordinates a group; -1 if there is none now, and `None` if there never was a group.
 pub(super) fn coordinator_of(image: &Image, group: &str) -> Option<NodeId> {
@@ -34,7 +34,9 @@ impl Cluster {
         let request = &request;
         self.until_led(|image| async move {
             match by_leader(&image, CONSUMER_OFFSETS, &[]) {
-                Some(leaders) => response(self.all_groups(call.path(), request, leaders).await),
+                Some(leaders) => {
+                    response(self.all_groups(call.path(), request, &image, leaders).await)
+                }
                 None => self.respond_here(call).await,
             }
         })
@@ -45,6 +47,7 @@ impl Cluster {
         &self,
         path: &str,
         request: &pb::ListGroupsRequest,
+        image: &Image,
         coordinators: ByLeader,
     ) -> Result<pb::ListGroupsResponse, Status> {
         if let Some(partition) = coordinators
@@ -55,7 +58,15 @@ impl Cluster {
         }
         let parts = coordinators.into_keys();
         let parts = parts.map(|id| self.ask(id, path, request.clone()));
-        merge(request, try_join_all(parts).await?)
+        let parts = try_join_all(parts).await?;
+        self.nodes.broker.catch_up().await;
+        let shards = image.topics.get(CONSUMER_OFFSETS);
+        if shards.is_some_and(|shards| moved(shards, &self.image()) > 0) {
+            return Err(not_leader(
+                "groups are moving to other coordinators; try again",
+            ));
+        }
+        merge(request, parts)
     }
 }
 

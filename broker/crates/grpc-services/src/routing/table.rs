@@ -2,6 +2,7 @@
 
 use futures::future::BoxFuture;
 use kafka_handlers::internal_topics;
+use metadata::Image;
 use peers::level::Level;
 use prost::Message;
 use proto::admin::v1 as pb;
@@ -71,6 +72,7 @@ fn route(method: &str) -> Option<Route> {
             r.topic,
             r.partition
         )),
+        "GetDeadLetterTopic" => by!(relay, |_: &Image| None),
         "PauseGroup" => by!(relay_to_coordinator, |r: pb::PauseGroupRequest| r.group_id),
         "ResumeGroup" => by!(relay_to_coordinator, |r: pb::ResumeGroupRequest| r.group_id),
         "ResetGroupOffsets" => by!(reset_group_offsets),
@@ -100,7 +102,6 @@ fn route(method: &str) -> Option<Route> {
         | "CancelReplayJob"
         | "DeleteReplayJob"
         | "Subscribe"
-        | "GetDeadLetterTopic"
         | "PreviewSchedule"
         | "GetCluster"
         | "ListNodes"

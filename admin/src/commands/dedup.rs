@@ -15,6 +15,8 @@ use proto::admin::v1::{
 };
 use serde::Serialize;
 
+use super::unknown;
+
 const TIMEOUT: Duration = Duration::from_mins(1);
 
 /// A command about message ids.
@@ -162,8 +164,14 @@ pub(super) async fn run(
                 topic: topic.unwrap_or_default(),
                 ..pb::GetDedupStatsRequest::default()
             };
-            let stats = client.get_dedup_stats(request).await;
-            return print_stats(format, &stats.map_err(grpc::to_error)?.into_inner());
+            let mut retry = unknown::retry();
+            loop {
+                let stats = client.get_dedup_stats(request.clone()).await;
+                let stats = stats.map_err(grpc::to_error)?.into_inner();
+                if stats.unavailable_partitions == 0 || !retry.pause().await {
+                    return print_stats(format, &stats);
+                }
+            }
         }
     }
     Ok(ExitCode::SUCCESS)
@@ -343,12 +351,5 @@ fn print_stats(format: Format, stats: &pb::GetDedupStatsResponse) -> anyhow::Res
         };
         output::rows(format, &[index])?;
     }
-    if stats.unavailable_partitions > 0 {
-        let why = format!(
-            "{} partitions are offline and not counted",
-            stats.unavailable_partitions
-        );
-        output::note(format, &why);
-    }
-    Ok(ExitCode::SUCCESS)
+    unknown::report(unknown::not_counted(stats.unavailable_partitions))
 }

@@ -33,6 +33,7 @@ mod top;
 mod topic;
 mod topic_reader;
 mod txn;
+mod unknown;
 mod user;
 mod version;
 mod wal;

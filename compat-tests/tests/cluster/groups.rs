@@ -161,9 +161,15 @@ async fn a_group_is_kept_for_its_held_records_and_while_their_leader_is_lost() {
         .unwrap();
 
     cluster.brokers[coordinator - 1].kill().unwrap();
-    let groups_are = async |cluster: &Nodes, expected: &[&str]| {
+    let groups_are = async |cluster: &Nodes, expected: &[&str], exit_code: i32| {
         let listed = || {
-            let groups = rows(&cluster.brokers[other - 1], "group list")?;
+            let done = ctl::run(
+                &cluster.brokers[other - 1],
+                &["group", "list", "-o", "json"],
+            )?;
+            ensure!(done.status.code() == Some(exit_code), "{done:?}");
+            let groups = serde_json::Deserializer::from_slice(&done.stdout).into_iter();
+            let groups: Vec<Value> = groups.collect::<Result<_, _>>()?;
             let ids: Vec<_> = groups.iter().map(|group| &group["group"]).collect();
             ensure!(json!(ids) == json!(expected), "{ids:?}");
             Ok(())
@@ -171,7 +177,8 @@ async fn a_group_is_kept_for_its_held_records_and_while_their_leader_is_lost() {
         let listed = tool::eventually(Duration::from_mins(3), listed).await;
         listed.with_context(|| cluster.logs()).unwrap();
     };
-    groups_are(&cluster, &["sleeping", "unknown"]).await;
+    // The lag of `unknown` is not known.
+    groups_are(&cluster, &["sleeping", "unknown"], 1).await;
     cluster.brokers[coordinator - 1].restart().unwrap();
-    groups_are(&cluster, &["sleeping"]).await;
+    groups_are(&cluster, &["sleeping"], 0).await;
 }

@@ -55,16 +55,19 @@ async fn states(target: &Target, topic: &str) -> anyhow::Result<States> {
     }
 }
 
-/// Returns the states, or else warns: other brokers have no admin API.
-async fn known_states(target: &Target, topic: &str) -> Option<States> {
-    let states = states(target, topic).await;
-    states
-        .inspect_err(|error| {
-            output::warn(&format!(
-                "cannot tell which dead letters are redriven: {error:#}"
-            ));
-        })
-        .ok()
+/// Returns the states, or else warns: other brokers have no admin API. Fails if the nodes do not know the states now.
+async fn known_states(target: &Target, topic: &str) -> anyhow::Result<Option<States>> {
+    const UNKNOWN: &str = "cannot tell which dead letters are redriven";
+    match states(target, topic).await {
+        Ok(states) => Ok(Some(states)),
+        Err(error) if grpc::has_reason(&error, "COORDINATOR_LOAD_IN_PROGRESS") => {
+            Err(error.context(UNKNOWN))
+        }
+        Err(error) => {
+            output::warn(&format!("{UNKNOWN}: {error:#}"));
+            Ok(None)
+        }
+    }
 }
 
 pub(super) async fn run(
@@ -84,7 +87,7 @@ pub(super) async fn run(
             let states = if open {
                 Some(states(target, &topic).await?)
             } else {
-                known_states(target, &topic).await
+                known_states(target, &topic).await?
             };
             list::run(
                 &reader,
@@ -98,7 +101,7 @@ pub(super) async fn run(
             let reader = open_letters(&bootstrap, &topic).await?;
             list::show(
                 &reader,
-                known_states(target, &topic).await.as_ref(),
+                known_states(target, &topic).await?.as_ref(),
                 format,
                 position,
             )?;

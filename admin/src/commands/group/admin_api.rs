@@ -10,7 +10,8 @@ use admin_client::{
     wire::TopicPartition,
 };
 use anyhow::ensure;
-use output::{Format, escape};
+use common::Retry;
+use output::Format;
 use proto::admin::v1::{
     self as pb, cluster_service_client::ClusterServiceClient,
     group_service_client::GroupServiceClient,
@@ -19,6 +20,7 @@ use serde::Serialize;
 use tokio::time::timeout;
 
 use super::described::Group;
+use crate::commands::unknown;
 
 /// How long a command waits for the admin API if it can do without. A firewall may drop the connections to its port.
 const OPTIONAL_TIMEOUT: Duration = Duration::from_secs(3);
@@ -53,80 +55,70 @@ impl Progress {
     }
 }
 
-/// Returns the offsets of the share groups among `groups`, by id. A failure is only a warning, because other brokers have no admin API.
-pub(super) async fn share_offsets(
+/// Returns the offsets of groups by id, or why they cannot be read. Returns none if there is no admin API, as with other brokers.
+pub(super) async fn offsets<'a>(
     target: &Target,
     cluster_id: &str,
-    groups: &[Group],
-) -> BTreeMap<String, Offsets> {
+    groups: &[&'a Group],
+) -> BTreeMap<&'a str, Result<Offsets, String>> {
     let mut all = BTreeMap::new();
-    let groups: Vec<_> = groups
-        .iter()
-        .filter(|group| group.is_share_group())
-        .collect();
-    if groups.is_empty() {
-        return all;
-    }
-    let mut client = match Box::pin(connect(target, cluster_id)).await {
-        Ok(client) => client,
-        Err(error) => {
+    let connecting = Box::pin(connect(target, cluster_id));
+    let client = if groups.iter().any(|group| group.is_share_group()) {
+        let warn = |error: &anyhow::Error| {
             output::warn(&format!(
                 "the lag of share groups needs the admin API of ChronosDB: {error:#}"
-            ));
-            return all;
-        }
+            ))
+        };
+        connecting.await.inspect_err(warn).ok()
+    } else if groups.is_empty() {
+        None
+    } else {
+        timeout(OPTIONAL_TIMEOUT, connecting)
+            .await
+            .ok()
+            .and_then(Result::ok)
     };
+    let Some(mut client) = client else {
+        return all;
+    };
+    let mut retry = unknown::retry();
     for group in groups {
-        match offsets_of(&mut client, group).await {
-            Ok(offsets) => {
-                all.insert(group.id.clone(), offsets);
-            }
-            Err(status) => {
-                let (id, error) = (escape::line(&group.id), grpc::to_error(status));
-                output::warn(&format!("cannot read the lag of {id}: {error}"));
-            }
-        }
+        let offsets = offsets_of(&mut client, group, &mut retry).await;
+        let why = |status| {
+            format!(
+                "cannot read the lag of {}: {}",
+                group.id,
+                grpc::to_error(status)
+            )
+        };
+        all.insert(group.id.as_str(), offsets.map_err(why));
     }
     all
 }
 
-/// Returns the offsets of the consumer groups among `groups`, by id, as far as there is an admin API.
-pub(super) async fn consumer_offsets(
-    target: &Target,
-    cluster_id: &str,
-    groups: &[Group],
-) -> BTreeMap<String, Offsets> {
-    let mut all = BTreeMap::new();
-    if groups.iter().any(Group::commits)
-        && let Ok(Ok(mut client)) =
-            timeout(OPTIONAL_TIMEOUT, Box::pin(connect(target, cluster_id))).await
-    {
-        for group in groups.iter().filter(|group| group.commits()) {
-            let offsets = offsets_of(&mut client, group).await;
-            all.extend(offsets.map(|offsets| (group.id.clone(), offsets)));
-        }
-    }
-    all
-}
-
+/// Asks again while a coordinator or a leader is not ready.
 async fn offsets_of(
     client: &mut GroupServiceClient<Channel>,
     group: &Group,
+    retry: &mut Retry,
 ) -> Result<Offsets, tonic::Status> {
-    let group_id = group.id.clone();
-    let answer = client.get_group(pb::GetGroupRequest { group_id }).await?;
-    let offsets = answer.into_inner().group.unwrap_or_default().offsets;
-    let offsets = offsets.into_iter().map(|offset| {
-        let (topic, partition) = (offset.topic.clone(), offset.partition);
-        (TopicPartition { topic, partition }, offset)
-    });
-    Ok(offsets.collect())
-}
-
-/// Returns the sum over all partitions whose lag is known, or `None` if there is no such partition.
-pub(super) fn lag(offsets: &Offsets) -> Option<i64> {
-    let known = offsets.values().filter_map(|offset| offset.lag);
-    known.reduce(i64::saturating_add)
+    loop {
+        let group_id = group.id.clone();
+        let offsets = match client.get_group(pb::GetGroupRequest { group_id }).await {
+            Ok(answer) => answer.into_inner().group.unwrap_or_default().offsets,
+            // The group was deleted a moment ago.
+            Err(status) if status.code() == tonic::Code::NotFound => Vec::new(),
+            Err(status) if grpc::is_lost(&status) && retry.pause().await => continue,
+            Err(status) => return Err(status),
+        };
+        if offsets.iter().all(|offset| offset.end_offset.is_some()) || !retry.pause().await {
+            let offsets = offsets.into_iter().map(|offset| {
+                let (topic, partition) = (offset.topic.clone(), offset.partition);
+                (TopicPartition { topic, partition }, offset)
+            });
+            return Ok(offsets.collect());
+        }
+    }
 }
 
 /// Connects to the admin API of this cluster. The default address can be that of a node that runs next to another broker.

@@ -14,10 +14,12 @@ use output::Format;
 use serde::Serialize;
 
 use super::{
-    admin_api::{self, Progress},
+    admin_api::{self, Offsets, Progress},
     described::{self, Group, Member},
-    lag, setup,
+    lag::{self, Total},
+    setup, start_offsets,
 };
+use crate::commands::unknown;
 
 /// The tables to show.
 #[derive(Clone, Copy)]
@@ -90,59 +92,29 @@ pub(super) async fn run(
         let group = described::one(cluster, id).await?;
         groups.push(group.with_context(|| format!("there is no group {id}"))?);
     }
-    let shares = admin_api::share_offsets(target, cluster.id(), &groups).await;
-    let counted = if views.offsets { &groups[..] } else { &[] };
-    let counted = admin_api::consumer_offsets(target, cluster.id(), counted).await;
-    for group in groups {
+    let shows_lag = views.offsets || views.state;
+    let counted = groups.iter().filter(|group| {
+        (shows_lag && group.is_share_group()) || (views.offsets && group.commits())
+    });
+    let counted = admin_api::offsets(target, cluster.id(), &counted.collect::<Vec<_>>()).await;
+    let mut lacking = Vec::new();
+    for group in &groups {
         let id = &group.id;
-        let share = shares.get(id);
         if group.is_share_group() && setup::is_paused(cluster, id).await {
             output::warn(&format!(
                 "{} is paused; see chronosctl group resume",
                 output::escape::line(id)
             ));
         }
-        let committed = if group.commits() {
-            lag::committed(cluster, id).await?
-        } else {
-            BTreeMap::new()
-        };
-        let readers = readers(&group);
-        let places: BTreeSet<&TopicPartition> = committed
-            .keys()
-            .chain(readers.keys().copied())
-            .chain(share.into_iter().flat_map(BTreeMap::keys))
-            .collect();
-        let ends = lag::ends(cluster, places.iter().copied()).await?;
-        offsets.extend(places.into_iter().map(|place| {
-            let reader = readers.get(place);
-            // All numbers of a row have one source, so that they fit each other.
-            let found = share
-                .or(counted.get(id))
-                .and_then(|offsets| offsets.get(place));
-            let (committed, end, lag) = if let Some(found) = found {
-                let start = Some(found.committed_offset).filter(|offset| *offset >= 0);
-                let has_lag = share.is_some() || start.is_some();
-                (start, found.end_offset, found.lag.filter(|_| has_lag))
-            } else {
-                let (committed, end) = (committed.get(place).copied(), ends.get(place).copied());
-                (committed, end, lag::of_partition(committed, end))
-            };
-            let progress = found.and_then(|offset| offset.share.as_ref());
-            OffsetRow {
-                group: id.clone(),
-                topic: place.topic.clone(),
-                partition: place.partition,
-                committed,
-                end,
-                lag,
-                records: lag.and(found.and_then(|found| found.lag_records)),
-                member: reader.map(|member| member.id.clone()),
-                client: reader.map(|member| member.client.clone()),
-                host: reader.map(|member| member.host.clone()),
-                progress: progress.map(|progress| Progress::new(format, progress)),
-            }
-        }));
+        let mut total = Total::default();
+        let counted = counted.get(id.as_str()).map(Result::as_ref).transpose();
+        lacking.extend(counted.err().cloned());
+        // Both APIs read the progress of a share group from the same shard, so the other one would fail, too.
+        if shows_lag && (counted.is_ok() || group.commits()) {
+            let counted = counted.ok().flatten();
+            offsets.extend(offset_rows(cluster, format, group, counted, &mut total).await?);
+        }
+        lacking.extend(total.unknown(id));
         states.push(StateRow {
             group: id.clone(),
             r#type: group.kind.clone(),
@@ -151,7 +123,7 @@ pub(super) async fn run(
             coordinator: cluster.address(group.coordinator),
             assignor: said(&group.assignor),
             members: group.size(),
-            lag: share.map_or_else(|| lag::of_group(&committed, &ends), admin_api::lag),
+            lag: total.sum(),
         });
         members.extend(group.members.iter().flatten().map(|member| row(id, member)));
     }
@@ -164,7 +136,73 @@ pub(super) async fn run(
     if views.offsets {
         print_offsets(format, offsets)?;
     }
-    Ok(ExitCode::SUCCESS)
+    unknown::report(lacking)
+}
+
+/// Returns a row for each partition in which a group has an offset or a reader, and adds their lags to `total`. `counted` has the offsets from
+/// the admin API, if there is one.
+async fn offset_rows(
+    cluster: &mut Cluster,
+    format: Format,
+    group: &Group,
+    counted: Option<&Offsets>,
+    total: &mut Total,
+) -> anyhow::Result<Vec<OffsetRow>> {
+    let committed = match counted {
+        _ if group.commits() => lag::committed(cluster, &group.id).await?,
+        None if group.is_share_group() => start_offsets::read(cluster, &group.id).await?,
+        _ => BTreeMap::new(),
+    };
+    let readers = readers(group);
+    let places: BTreeSet<&TopicPartition> = committed
+        .keys()
+        .chain(readers.keys().copied())
+        .chain(counted.into_iter().flat_map(BTreeMap::keys))
+        .collect();
+    let found = |place: &TopicPartition| counted.and_then(|offsets| offsets.get(place));
+    let others = places
+        .iter()
+        .copied()
+        .filter(|place| found(place).is_none());
+    let ends = cluster.ends(&others.cloned().collect()).await?;
+    let rows = places.into_iter().map(|place| {
+        let (reader, found) = (readers.get(place), found(place));
+        // All numbers of a row have one source, so that they fit each other.
+        let (committed, end, lag) = if let Some(found) = found {
+            let start = Some(found.committed_offset).filter(|offset| *offset >= 0);
+            let has_lag = group.is_share_group() || start.is_some();
+            (start, found.end_offset, found.lag.filter(|_| has_lag))
+        } else {
+            let (committed, end) = (
+                committed.get(place).copied(),
+                ends.get(place).copied().flatten(),
+            );
+            // A share group can have finished records behind its start offset.
+            (
+                committed,
+                end,
+                lag::of_partition(committed, end).filter(|_| group.commits()),
+            )
+        };
+        if found.is_some() || ends.contains_key(place) {
+            total.add(place, end, lag);
+        }
+        let progress = found.and_then(|offset| offset.share.as_ref());
+        OffsetRow {
+            group: group.id.clone(),
+            topic: place.topic.clone(),
+            partition: place.partition,
+            committed,
+            end,
+            lag,
+            records: lag.and(found.and_then(|found| found.lag_records)),
+            member: reader.map(|member| member.id.clone()),
+            client: reader.map(|member| member.client.clone()),
+            host: reader.map(|member| member.host.clone()),
+            progress: progress.map(|progress| Progress::new(format, progress)),
+        }
+    });
+    Ok(rows.collect())
 }
 
 /// Prints the partitions. For people, the failed records of share groups are in a second table.

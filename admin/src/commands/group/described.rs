@@ -5,15 +5,18 @@ use std::collections::BTreeSet;
 use admin_client::wire::{
     self, Cluster, Code, CoordinatorKind, TopicPartition, assigned_partitions,
 };
+use anyhow::bail;
 use kafka_protocol::{
     error::ResponseError as Kafka,
     messages::{
-        ConsumerGroupDescribeRequest, DescribeGroupsRequest, ListGroupsRequest,
-        ShareGroupDescribeRequest, consumer_group_describe_response as consumer,
+        ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, DescribeGroupsRequest,
+        DescribeGroupsResponse, ListGroupsRequest, ListGroupsResponse, ShareGroupDescribeRequest,
+        ShareGroupDescribeResponse, consumer_group_describe_response as consumer,
         describe_groups_response as classic, share_group_describe_response as share,
     },
     protocol::StrBytes,
 };
+use output::escape;
 
 /// The number of groups in one request.
 const AT_ONCE: usize = 500;
@@ -163,10 +166,12 @@ fn places<'a, T: 'a>(
 /// Returns all groups of a cluster, sorted by id.
 pub(super) async fn all(cluster: &mut Cluster) -> anyhow::Result<Vec<Group>> {
     let mut groups = Vec::new();
-    for broker in cluster.live_brokers().await? {
-        let connection = cluster.broker(broker).await?;
-        let listed = connection.ask(&ListGroupsRequest::default()).await?;
-        Code(listed.error_code).ok()?;
+    let code = |answer: &ListGroupsResponse| Code(answer.error_code);
+    let request = ListGroupsRequest::default();
+    for (broker, listed) in cluster
+        .ask_all_coordinators(CoordinatorKind::Group, &request, code)
+        .await?
+    {
         let mut of_kind = std::collections::BTreeMap::<String, Vec<Group>>::new();
         for reported in listed.groups {
             // Before version 5 of the response, all groups are classic.
@@ -199,90 +204,113 @@ async fn described(
 ) -> anyhow::Result<Vec<Group>> {
     let ids: Vec<_> = listed.iter().map(|group| wire::group(&group.id)).collect();
     let connection = cluster.broker(broker).await?;
-    Ok(match kind {
+    let answers: Vec<_> = match kind {
         "classic" => {
             let request = DescribeGroupsRequest::default().with_groups(ids);
-            let answer = connection.ask(&request).await?;
-            let there = answer
-                .groups
-                .iter()
-                .filter(|group| *group.group_state != *DEAD && !Code(group.error_code).is_denied());
-            there
-                .map(|reported| Group::classic(reported, broker))
+            let groups = connection.ask(&request).await?.groups.into_iter();
+            groups
+                .map(|group| (Code(group.error_code), Group::classic(&group, broker)))
                 .collect()
         }
         "consumer" => {
             let request = ConsumerGroupDescribeRequest::default().with_group_ids(ids);
-            let answer = connection.ask(&request).await?;
-            let there = answer.groups.iter().filter(|group| group.error_code == 0);
-            there
-                .map(|reported| Group::consumer(reported, broker))
+            let groups = connection.ask(&request).await?.groups.into_iter();
+            groups
+                .map(|group| (Code(group.error_code), Group::consumer(&group, broker)))
                 .collect()
         }
         "share" => {
             let request = ShareGroupDescribeRequest::default().with_group_ids(ids);
-            let answer = connection.ask(&request).await?;
-            let there = answer.groups.iter().filter(|group| group.error_code == 0);
-            there
-                .map(|reported| Group::share(reported, broker))
+            let groups = connection.ask(&request).await?.groups.into_iter();
+            groups
+                .map(|group| (Code(group.error_code), Group::share(&group, broker)))
                 .collect()
         }
-        _ => listed.to_vec(),
-    })
+        _ => return Ok(listed.to_vec()),
+    };
+    let mut groups = Vec::new();
+    for (code, group) in answers {
+        if code.is_ok() && group.state != DEAD {
+            groups.push(group);
+        } else if !code.is_denied() {
+            // The group may have another coordinator or another kind by now.
+            groups.extend(one(cluster, &group.id).await?);
+        }
+    }
+    Ok(groups)
 }
 
-/// Returns a group, or `None` if it does not exist. Tries each kind of group that the broker supports.
+/// Returns a group, or `None` if its coordinator says that it does not exist. Tries each kind of group that the broker supports.
 pub(super) async fn one(cluster: &mut Cluster, id: &str) -> anyhow::Result<Option<Group>> {
-    let key = (CoordinatorKind::Group, id);
-    let coordinator = cluster.coordinator(key.0, id).await?;
-    let ids = vec![wire::group(id)];
-    let is_not_it = |code: Code| {
-        let error = code.error();
-        matches!(
-            error,
-            Some(Kafka::GroupIdNotFound | Kafka::UnsupportedVersion)
-        )
-    };
+    let (key, ids) = ((CoordinatorKind::Group, id), vec![wire::group(id)]);
+    // The coordinator can change while a request is repeated.
+    let coordinator = async |cluster: &mut Cluster| cluster.coordinator(key.0, id).await;
     if cluster
-        .broker(coordinator)
+        .any()
         .await?
         .offers::<ConsumerGroupDescribeRequest>()
     {
         let request = ConsumerGroupDescribeRequest::default().with_group_ids(ids.clone());
-        let code = |answer: &kafka_protocol::messages::ConsumerGroupDescribeResponse| {
+        let code = |answer: &ConsumerGroupDescribeResponse| {
             Code(answer.groups.first().map_or(0, |group| group.error_code))
         };
         let answer = cluster
             .ask_coordinator(key, (&request, i16::MAX), code)
             .await?;
-        if let Some(reported) = answer.groups.first().filter(|_| !is_not_it(code(&answer))) {
-            code(&answer).ok()?;
-            return Ok(Some(Group::consumer(reported, coordinator)));
+        if let Some(reported) = found(id, code(&answer), &answer.groups)? {
+            return Ok(Some(Group::consumer(reported, coordinator(cluster).await?)));
         }
     }
     let request = DescribeGroupsRequest::default().with_groups(ids.clone());
-    let code = |answer: &kafka_protocol::messages::DescribeGroupsResponse| {
+    let code = |answer: &DescribeGroupsResponse| {
         Code(answer.groups.first().map_or(0, |group| group.error_code))
     };
     let answer = cluster
         .ask_coordinator(key, (&request, i16::MAX), code)
         .await?;
-    let reported = answer.groups.first();
-    if let Some(reported) =
-        reported.filter(|reported| !is_not_it(code(&answer)) && *reported.group_state != *DEAD)
-    {
-        code(&answer).ok()?;
-        return Ok(Some(Group::classic(reported, coordinator)));
+    let reported = found(id, code(&answer), &answer.groups)?;
+    if let Some(reported) = reported.filter(|reported| *reported.group_state != *DEAD) {
+        return Ok(Some(Group::classic(reported, coordinator(cluster).await?)));
     }
-    let connection = cluster.broker(coordinator).await?;
-    if connection.offers::<ShareGroupDescribeRequest>() {
+    if cluster.any().await?.offers::<ShareGroupDescribeRequest>() {
         let request = ShareGroupDescribeRequest::default().with_group_ids(ids);
-        let answer = connection.ask(&request).await?;
-        let reported = answer
-            .groups
-            .first()
-            .filter(|reported| reported.error_code == 0);
-        return Ok(reported.map(|reported| Group::share(reported, coordinator)));
+        let code = |answer: &ShareGroupDescribeResponse| {
+            Code(answer.groups.first().map_or(0, |group| group.error_code))
+        };
+        let answer = cluster
+            .ask_coordinator(key, (&request, i16::MAX), code)
+            .await?;
+        if let Some(reported) = found(id, code(&answer), &answer.groups)? {
+            return Ok(Some(Group::share(reported, coordinator(cluster).await?)));
+        }
     }
     Ok(None)
+}
+
+/// Returns the description in a response, or `None` if there is no such group of this kind. Each other error says nothing about that.
+fn found<'a, T>(id: &str, code: Code, groups: &'a [T]) -> anyhow::Result<Option<&'a T>> {
+    match code.error() {
+        None => Ok(groups.first()),
+        Some(Kafka::GroupIdNotFound | Kafka::UnsupportedVersion) => Ok(None),
+        Some(_) => bail!("cannot describe the group {}: {code}", escape::line(id)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_coordinator_that_is_not_ready_does_not_say_that_there_is_no_group() {
+        let of = |error: Kafka| found("g", Code(error.code()), &[()]).map(|found| found.is_some());
+        assert!(found("g", Code::NONE, &[()]).unwrap().is_some());
+        assert!(!of(Kafka::GroupIdNotFound).unwrap());
+        for error in [
+            Kafka::NotCoordinator,
+            Kafka::CoordinatorLoadInProgress,
+            Kafka::CoordinatorNotAvailable,
+        ] {
+            assert!(of(error).is_err(), "{error:?}");
+        }
+    }
 }

@@ -3,9 +3,10 @@
 //! Lag is the end offset returned by ListOffsets minus the committed offset. It counts offsets, not records. The end offset is one past the
 //! last record that a consumer can read, so held records do not add to the lag.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
-use admin_client::wire::{self, Cluster, Code, CoordinatorKind, LATEST, TopicPartition};
+use admin_client::wire::{self, Cluster, Code, CoordinatorKind, TopicPartition};
+use anyhow::ensure;
 use kafka_protocol::messages::{OffsetFetchRequest, OffsetFetchResponse};
 
 /// The last version of OffsetFetch with one group per request, which every broker supports.
@@ -32,8 +33,13 @@ pub(super) async fn committed(
                 topic: reported.name.to_string(),
                 partition: partition.partition_index,
             };
+            let code = Code(partition.error_code);
+            ensure!(
+                code.is_ok() || code.is_denied(),
+                "cannot read the committed offset of {place}: {code}"
+            );
             // -1 means that there is no committed offset.
-            if partition.error_code == 0 && partition.committed_offset >= 0 {
+            if code.is_ok() && partition.committed_offset >= 0 {
                 committed.insert(place, partition.committed_offset);
             }
         }
@@ -41,34 +47,40 @@ pub(super) async fn committed(
     Ok(committed)
 }
 
-/// Returns the end offsets of partitions. Leaves out partitions that do not exist or have no leader.
-pub(super) async fn ends(
-    cluster: &mut Cluster,
-    places: impl IntoIterator<Item = &TopicPartition>,
-) -> anyhow::Result<BTreeMap<TopicPartition, i64>> {
-    let places: BTreeSet<&TopicPartition> = places.into_iter().collect();
-    let asked: Vec<_> = places.into_iter().map(|p| (p.clone(), LATEST)).collect();
-    let reported = cluster.offsets(&asked).await?;
-    let ends = reported
-        .into_iter()
-        .filter_map(|(place, end)| Some((place, end.ok()?)));
-    Ok(ends.collect())
-}
-
 /// Returns the lag of a partition. The committed offset can be larger than the end if the topic was deleted and created again.
 pub(super) fn of_partition(committed: Option<i64>, end: Option<i64>) -> Option<i64> {
     Some(end?.saturating_sub(committed?).max(0))
 }
 
-/// Returns the sum over all partitions whose lag is known, or `None` if there is no such partition.
-pub(super) fn of_group(
-    committed: &BTreeMap<TopicPartition, i64>,
-    ends: &BTreeMap<TopicPartition, i64>,
-) -> Option<i64> {
-    let known = committed
-        .iter()
-        .filter_map(|(place, offset)| of_partition(Some(*offset), ends.get(place).copied()));
-    known.reduce(i64::saturating_add)
+/// The lag of a group, summed over its partitions.
+#[derive(Default)]
+pub(super) struct Total {
+    sum: Option<i64>,
+    /// The partitions whose end is not known now.
+    unknown: Vec<String>,
+}
+
+impl Total {
+    /// Adds a partition that exists. It has no lag if the group has no offset in it.
+    pub(super) fn add(&mut self, place: &TopicPartition, end: Option<i64>, lag: Option<i64>) {
+        if end.is_none() {
+            self.unknown.push(place.to_string());
+        }
+        self.sum = self.sum.into_iter().chain(lag).reduce(i64::saturating_add);
+    }
+
+    /// Returns the sum; `None` if no partition has a lag, or if the sum would be too low.
+    pub(super) fn sum(&self) -> Option<i64> {
+        self.sum.filter(|_| self.unknown.is_empty())
+    }
+
+    /// Returns the sentence about the partitions whose lag is not known, if there are any.
+    pub(super) fn unknown(&self, group: &str) -> Option<String> {
+        let places = output::first_of(&self.unknown);
+        (!self.unknown.is_empty()).then(|| {
+            format!("the lag of {group} is not known, because no leader answers for {places}")
+        })
+    }
 }
 
 #[cfg(test)]
@@ -84,15 +96,19 @@ mod tests {
     }
 
     #[test]
-    fn a_groups_lag_is_a_sum_of_what_is_known() {
+    fn a_groups_lag_is_known_only_if_each_end_is() {
         let place = |partition| TopicPartition {
             topic: "t".into(),
             partition,
         };
-        let committed = BTreeMap::from([(place(0), 3), (place(1), 5), (place(2), 9)]);
-        let ends = BTreeMap::from([(place(0), 10), (place(1), 6)]);
-        assert_eq!(of_group(&committed, &ends), Some(8));
-        assert_eq!(of_group(&committed, &BTreeMap::new()), None);
-        assert_eq!(of_group(&BTreeMap::new(), &ends), None);
+        let mut total = Total::default();
+        total.add(&place(0), Some(10), None);
+        assert_eq!((total.sum(), total.unknown("g")), (None, None));
+        total.add(&place(1), Some(10), Some(7));
+        total.add(&place(2), Some(6), Some(1));
+        assert_eq!((total.sum(), total.unknown("g")), (Some(8), None));
+        total.add(&place(3), None, None);
+        assert_eq!(total.sum(), None);
+        assert!(total.unknown("g").unwrap().ends_with("for t-3"));
     }
 }

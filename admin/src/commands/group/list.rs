@@ -6,7 +6,11 @@ use admin_client::{target::Target, wire::Cluster};
 use output::Format;
 use serde::Serialize;
 
-use super::{admin_api, described, lag};
+use super::{
+    admin_api, described,
+    lag::{self, Total},
+};
+use crate::commands::unknown;
 
 #[derive(Serialize)]
 struct Row {
@@ -33,34 +37,40 @@ pub(super) async fn run(
     for group in groups.iter().filter(|group| group.commits()) {
         committed.insert(&group.id, lag::committed(cluster, &group.id).await?);
     }
-    let ends = lag::ends(cluster, committed.values().flat_map(BTreeMap::keys)).await?;
-    let shares = admin_api::share_offsets(target, cluster.id(), &groups).await;
-    let rows: Vec<Row> = groups
+    let places = committed.values().flat_map(BTreeMap::keys);
+    let ends = cluster.ends(&places.cloned().collect()).await?;
+    let shares: Vec<_> = groups
         .iter()
-        .map(|group| Row {
+        .filter(|group| group.is_share_group())
+        .collect();
+    let shares = admin_api::offsets(target, cluster.id(), &shares).await;
+    let (mut rows, mut lacking) = (Vec::new(), Vec::new());
+    for group in &groups {
+        let mut total = Total::default();
+        for (place, offset) in committed.get(&group.id).into_iter().flatten() {
+            if let Some(end) = ends.get(place) {
+                total.add(place, *end, lag::of_partition(Some(*offset), *end));
+            }
+        }
+        match shares.get(group.id.as_str()) {
+            Some(Ok(offsets)) => {
+                for (place, offset) in offsets {
+                    total.add(place, offset.end_offset, offset.lag);
+                }
+            }
+            Some(Err(why)) => lacking.push(why.clone()),
+            None => {}
+        }
+        lacking.extend(total.unknown(&group.id));
+        rows.push(Row {
             group: group.id.clone(),
             r#type: group.kind.clone(),
             protocol: Some(group.protocol.clone()).filter(|protocol| !protocol.is_empty()),
             state: group.state.clone(),
             members: group.members.as_ref().map(Vec::len),
-            lag: committed
-                .get(&group.id)
-                .and_then(|committed| lag::of_group(committed, &ends))
-                .or_else(|| shares.get(&group.id).and_then(admin_api::lag)),
-        })
-        .collect();
-    output::rows(format, &rows)?;
-    for (group, committed) in &committed {
-        let unknown = committed
-            .keys()
-            .filter(|place| !ends.contains_key(place))
-            .count();
-        if unknown > 0 {
-            output::note(
-                format,
-                &format!("the lag of {group} lacks {unknown} partitions that are offline"),
-            );
-        }
+            lag: total.sum(),
+        });
     }
-    Ok(ExitCode::SUCCESS)
+    output::rows(format, &rows)?;
+    unknown::report(lacking)
 }

@@ -30,7 +30,9 @@ pub(super) async fn run(
 ) -> anyhow::Result<ExitCode> {
     let mut cluster = Cluster::connect(&target.bootstrap().await?).await?;
     match command {
-        GroupCommand::List { state } => list::run(target, &mut cluster, format, &state).await,
+        GroupCommand::List { state } => {
+            Box::pin(list::run(target, &mut cluster, format, &state)).await
+        }
         GroupCommand::Describe {
             groups,
             offsets,
@@ -42,7 +44,7 @@ pub(super) async fn run(
                 members,
                 state,
             };
-            describe::run(target, &mut cluster, format, &groups, views).await
+            Box::pin(describe::run(target, &mut cluster, format, &groups, views)).await
         }
         GroupCommand::Seek(args) => Box::pin(seek::run(target, &mut cluster, format, &args)).await,
         GroupCommand::Setup(args) => Box::pin(setup::run(&mut cluster, format, &args)).await,

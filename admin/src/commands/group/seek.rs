@@ -74,11 +74,15 @@ pub(super) async fn run(
     };
     let places = places(cluster, args, &committed).await?;
     let mut rows = plan(cluster, goal, &places, &committed).await?;
-    if let Some(progress) = admin_api::share_offsets(target, cluster.id(), group.as_slice())
+    let shares: Vec<_> = group.iter().filter(|_| is_share).collect();
+    for progress in admin_api::offsets(target, cluster.id(), &shares)
         .await
-        .get(&args.group)
+        .values()
     {
-        note_side_effects(progress, &mut rows);
+        match progress {
+            Ok(progress) => note_side_effects(progress, &mut rows),
+            Err(why) => output::warn(&output::escape::line(why)),
+        }
     }
     if !args.dry_run {
         apply(cluster, &args.group, is_share, &mut rows).await?;

@@ -1,8 +1,9 @@
-//! Reads and sets the start offsets of a share group, for `chronosctl group seek`.
+//! Reads and sets the start offsets of a share group.
 
 use std::collections::{BTreeMap, HashMap};
 
 use admin_client::wire::{self, Cluster, Code, CoordinatorKind, TopicPartition};
+use anyhow::ensure;
 use kafka_protocol::messages::{
     AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse,
     DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse,
@@ -30,9 +31,16 @@ pub(super) async fn read(
     code(&answer).check(None, Operation::Describe, Resource::group(group))?;
     let mut starts = BTreeMap::new();
     for reported in answer.groups.iter().flat_map(|group| &group.topics) {
-        for at in reported.partitions.iter().filter(|at| at.start_offset >= 0) {
+        for at in &reported.partitions {
             let (topic, partition) = (reported.topic_name.to_string(), at.partition_index);
-            starts.insert(TopicPartition { topic, partition }, at.start_offset);
+            let (place, code) = (TopicPartition { topic, partition }, Code(at.error_code));
+            ensure!(
+                code.is_ok() || code.is_denied(),
+                "cannot read the start offset of {place}: {code}"
+            );
+            if at.start_offset >= 0 {
+                starts.insert(place, at.start_offset);
+            }
         }
     }
     Ok(starts)

@@ -11,6 +11,7 @@ use proto::admin::v1 as pb;
 use serde::Serialize;
 
 use super::Client;
+use crate::commands::unknown;
 
 /// The length of the longest bar in characters.
 const BAR: usize = 40;
@@ -38,11 +39,15 @@ pub(super) async fn run(
         bucket_width: width.and_then(|span| prost_types::Duration::try_from(span).ok()),
         ..pb::GetScheduleStatsRequest::default()
     };
-    let answer = client
-        .get_schedule_stats(request)
-        .await
-        .map_err(grpc::to_error)?;
-    let stats = answer.into_inner();
+    let mut retry = unknown::retry();
+    let stats = loop {
+        let answer = client.get_schedule_stats(request.clone()).await;
+        let stats = answer.map_err(grpc::to_error)?.into_inner();
+        if stats.unavailable_partitions == 0 || !retry.pause().await {
+            break stats;
+        }
+    };
+    let lacking = unknown::not_counted(stats.unavailable_partitions);
     if !format.is_for_people() {
         let spans = stats.buckets.iter().map(|bucket| Span {
             due_from: bucket
@@ -56,7 +61,7 @@ pub(super) async fn run(
             count: bucket.count,
         });
         output::rows(format, &spans.collect::<Vec<_>>())?;
-        return Ok(ExitCode::SUCCESS);
+        return unknown::report(lacking);
     }
     output::note(
         format,
@@ -68,13 +73,6 @@ pub(super) async fn run(
             "{limited} due records wait for the delivery limit of their topic, or for chronosctl cluster resume-deliveries"
         );
         output::note(format, &line);
-    }
-    if stats.unavailable_partitions > 0 {
-        let offline = stats.unavailable_partitions;
-        output::note(
-            format,
-            &format!("{offline} partitions are offline and not counted"),
-        );
     }
     if let (Some(half), Some(most)) = (&stats.lateness_p50, &stats.lateness_p99) {
         let ms =
@@ -107,7 +105,7 @@ pub(super) async fn run(
         );
         output::note(format, line.trim_end());
     }
-    Ok(ExitCode::SUCCESS)
+    unknown::report(lacking)
 }
 
 /// Returns a bar whose length is proportional to `count`, in steps of an eighth of a character. Any count above 0 is visible.

@@ -9,6 +9,7 @@ use serde::Serialize;
 use tonic::Streaming;
 
 use super::{Client, shown::relative};
+use crate::commands::unknown;
 
 /// The pause between two attempts to reach a node that stopped.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
@@ -19,6 +20,9 @@ struct Counts {
     pending: i64,
     next_due: Option<String>,
     next_due_in: Option<String>,
+    /// The number of partitions that are not counted.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    offline_partitions: Option<i32>,
 }
 
 /// Prints the counts, and reconnects after a restart of the node.
@@ -76,12 +80,11 @@ fn show(format: Format, answer: &pb::WatchScheduleResponse) -> anyhow::Result<()
         pending: answer.pending,
         next_due: next.map(output::local_time),
         next_due_in: next.map(relative),
+        offline_partitions: Some(answer.unavailable_partitions).filter(|count| *count > 0),
     };
     let next = row.next_due_in.as_deref().unwrap_or("-");
-    let missing = match answer.unavailable_partitions {
-        0 => String::new(),
-        offline => format!("  {offline} partitions are offline and not counted"),
-    };
+    let missing = unknown::not_counted(answer.unavailable_partitions)
+        .map_or_default(|why| format!("  {why}"));
     let text = format!(
         "{}  held {}  next due in {next}{missing}",
         row.time, row.pending

@@ -96,7 +96,7 @@ admin/src/commands/schedule/history.rs: time_ms due_ms offset missed request und
 admin/src/commands/schedule/list.rs: partition schedule_id schedule_key? schedule_key_base64? due due_ms? due_in key value_bytes value key_base64? value_base64? recurring? set_aside?
 admin/src/commands/schedule/reschedule.rs: name due due_in
 admin/src/commands/schedule/stats.rs: due_from due_before count
-admin/src/commands/schedule/watch.rs: time pending next_due next_due_in
+admin/src/commands/schedule/watch.rs: time pending next_due next_due_in offline_partitions?
 admin/src/commands/settings.rs: setting value source
 admin/src/commands/topic/change.rs: topic id partitions bytes held own_settings
 admin/src/commands/topic/change.rs: topic partition start_before start_after

@@ -6,6 +6,7 @@ use admin_client::time::{millis, spoken};
 use proto::admin::v1 as pb;
 
 use super::{metrics::Page, share::ShareGroups};
+use crate::commands::unknown;
 
 const TOPICS: usize = 12;
 const GROUPS: usize = 6;
@@ -127,6 +128,13 @@ fn topics(out: &mut String, page: &Page, old: &Page, seconds: f64) {
 }
 
 fn due(out: &mut String, now: &Moment) {
+    let lacking = match &now.stats {
+        Some(stats) => unknown::not_counted(stats.unavailable_partitions),
+        None => Some("the admin API does not answer".to_owned()),
+    };
+    if let Some(why) = lacking {
+        let _ = writeln!(out, "\n(due times may be missing: {why})");
+    }
     let Some(stats) = now.stats.as_ref().filter(|stats| stats.pending > 0) else {
         return;
     };

@@ -18,7 +18,7 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 pub(super) struct ShareGroups {
     /// Sorted by unsent dead letters, waiting records and lag, highest first.
     pub(super) groups: Vec<ShareGroup>,
-    /// Whether a group could not be read, or there are too many groups.
+    /// Whether a group or one of its lags could not be read, or there are too many groups.
     pub(super) is_incomplete: bool,
 }
 
@@ -98,6 +98,7 @@ async fn collect(channel: Channel, groups: &mut Vec<ShareGroup>) -> bool {
     while let Some((id, answer)) = answers.next().await {
         if let Ok(answer) = answer {
             let group = answer.into_inner().group.unwrap_or_default();
+            has_all &= group.offsets.iter().all(|at| at.lag.is_some());
             groups.push(ShareGroup::new(id, &group));
         } else {
             has_all = false;

@@ -23,7 +23,7 @@ use rdkafka::consumer::Consumer;
 pub use restore::RestoreArgs as TopicRestoreArgs;
 use serde::Serialize;
 
-use super::settings;
+use super::{settings, unknown};
 
 pub(super) async fn run(
     target: &Target,
@@ -122,7 +122,25 @@ struct Described {
 }
 
 async fn describe(bootstrap: &Endpoint, format: Format, name: &str) -> anyhow::Result<ExitCode> {
-    let partitions = partitions(bootstrap, name)?;
+    let mut retry = unknown::retry();
+    let partitions = loop {
+        let partitions = partitions(bootstrap, name)?;
+        // The metadata names a leader before that knows where its partition ends.
+        let is_early = |row: &PartitionRow| row.leader >= 0 && row.offline.is_some();
+        if !partitions.iter().any(is_early) || !retry.pause().await {
+            break partitions;
+        }
+    };
+    let offline = partitions.iter().filter(|row| row.offline.is_some());
+    let offline: Vec<_> = offline
+        .map(|row| format!("{name}-{}", row.partition))
+        .collect();
+    let lacking = (!offline.is_empty()).then(|| {
+        format!(
+            "the offsets of {} are not known",
+            output::first_of(&offline)
+        )
+    });
     let mut cluster = Cluster::connect(bootstrap).await?;
     let settings = settings::read(&mut cluster, wire::TOPIC, name).await?;
     match format {
@@ -140,7 +158,7 @@ async fn describe(bootstrap: &Endpoint, format: Format, name: &str) -> anyhow::R
             output::rows(format, &[described])?;
         }
     }
-    Ok(ExitCode::SUCCESS)
+    unknown::report(lacking)
 }
 
 fn partitions(bootstrap: &Endpoint, name: &str) -> anyhow::Result<Vec<PartitionRow>> {

@@ -9,7 +9,7 @@ use admin_client::{
     wire::{Cluster, TopicPartition},
 };
 use anyhow::{bail, ensure};
-use kafka_protocol::messages::ListTransactionsRequest;
+use kafka_protocol::{error::ResponseError as Kafka, messages::ListTransactionsRequest};
 use output::Format;
 use serde::Serialize;
 
@@ -99,8 +99,12 @@ pub(super) async fn hanging(
     let listed = states::list(cluster, &request).await?;
     let mut known = Vec::new();
     for listed in listed {
-        // A transactional id that was deleted since it was listed owns nothing.
-        known.extend(states::describe(cluster, &listed.id).await?);
+        match states::describe(cluster, &listed.id).await? {
+            Ok(described) => known.push(described),
+            // A transactional id that was deleted since it was listed owns nothing.
+            Err(code) if code.error() == Some(Kafka::TransactionalIdNotFound) => {}
+            Err(code) => bail!("cannot describe {}: {code}", listed.id),
+        }
     }
     let mut hanging = open;
     // After a recovery, a coordinator can have an earlier epoch than the partition, which then refuses its markers.

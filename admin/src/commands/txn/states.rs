@@ -23,9 +23,11 @@ pub(super) async fn list(
     request: &ListTransactionsRequest,
 ) -> anyhow::Result<Vec<Listed>> {
     let mut listed = Vec::new();
-    for broker in cluster.live_brokers().await? {
-        let answer: ListTransactionsResponse = cluster.broker(broker).await?.ask(request).await?;
-        Code(answer.error_code).ok()?;
+    let code = |answer: &ListTransactionsResponse| Code(answer.error_code);
+    for (broker, answer) in cluster
+        .ask_all_coordinators(CoordinatorKind::Transaction, request, code)
+        .await?
+    {
         anyhow::ensure!(
             answer.unknown_state_filters.is_empty(),
             "the broker does not know these states: {:?}",

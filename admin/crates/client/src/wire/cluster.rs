@@ -71,6 +71,16 @@ pub enum CoordinatorKind {
     Transaction,
 }
 
+impl CoordinatorKind {
+    /// Returns the topic whose leaders are the coordinators.
+    pub(super) const fn topic(self) -> &'static str {
+        match self {
+            Self::Group => "__consumer_offsets",
+            Self::Transaction => "__transaction_state",
+        }
+    }
+}
+
 /// Returns the address of each broker.
 fn addresses(answer: &MetadataResponse) -> BTreeMap<i32, String> {
     let brokers = answer.brokers.iter();
@@ -168,7 +178,7 @@ impl Cluster {
     }
 
     /// Returns the ids of all brokers, to which connections are open. A broker that was lost a moment ago is left out as soon as the others know it.
-    pub async fn live_brokers(&mut self) -> anyhow::Result<Vec<i32>> {
+    pub(super) async fn live_brokers(&mut self) -> anyhow::Result<Vec<i32>> {
         let mut retry = RETRY.within(LOSS_TIMEOUT);
         loop {
             let mut failure = None;
@@ -179,10 +189,15 @@ impl Cluster {
             match failure {
                 None => return Ok(ids),
                 Some(failure) if ids.len() == 1 || !retry.pause().await => return Err(failure),
-                Some(_) => {}
+                Some(_) => self.find_brokers().await?,
             }
-            self.brokers = addresses(&self.metadata(Some(&BTreeSet::new())).await?);
         }
+    }
+
+    /// Asks for the brokers again.
+    pub(super) async fn find_brokers(&mut self) -> anyhow::Result<()> {
+        self.brokers = addresses(&self.metadata(Some(&BTreeSet::new())).await?);
+        Ok(())
     }
 
     /// Returns the ids of all brokers.
@@ -261,7 +276,10 @@ impl Cluster {
         topics: Option<&BTreeSet<String>>,
     ) -> anyhow::Result<MetadataResponse> {
         let request = metadata_of(topics);
-        self.any().await?.ask_up_to(&request, METADATA_MAX).await
+        let answer = self.any().await?.ask_up_to(&request, METADATA_MAX).await?;
+        // A leader may have started since the first response.
+        self.brokers.extend(addresses(&answer));
+        Ok(answer)
     }
 
     /// Returns the number of partitions of a topic. If the topic does not exist, the broker creates it, as for any producer, or an error
@@ -353,6 +371,9 @@ impl Cluster {
                 };
                 code.check(None, Operation::Describe, resource)
                     .with_context(|| format!("cannot find the coordinator of {key}"))?;
+                // The coordinator may have started since the first response.
+                let address = address::join(&answer.host, answer.port);
+                self.brokers.entry(answer.node_id.0).or_insert(address);
                 return Ok(answer.node_id.0);
             }
         }
@@ -368,7 +389,12 @@ impl Cluster {
         let mut retry = RETRY.within(TIMEOUT);
         loop {
             let coordinator = self.coordinator(kind, key).await?;
-            let connection = self.broker(coordinator).await?;
+            let connection = match self.broker(coordinator).await {
+                Ok(connection) => connection,
+                // A lost broker stays the coordinator until the others know of the loss.
+                Err(_) if retry.pause().await => continue,
+                Err(error) => return Err(error),
+            };
             let answer = connection.ask_up_to(request, at_most).await?;
             if !code(&answer).is_coordinator_on_its_way() || !retry.pause().await {
                 return Ok(answer);
@@ -378,9 +404,9 @@ impl Cluster {
 }
 
 /// The last version of Metadata that needs no topic ids.
-const METADATA_MAX: i16 = 9;
+pub(super) const METADATA_MAX: i16 = 9;
 
-fn metadata_of(topics: Option<&BTreeSet<String>>) -> MetadataRequest {
+pub(super) fn metadata_of(topics: Option<&BTreeSet<String>>) -> MetadataRequest {
     let asked = |name: &String| MetadataRequestTopic::default().with_name(Some(topic(name)));
     let topics = topics.map(|names| names.iter().map(asked).collect());
     MetadataRequest::default()

@@ -8,6 +8,7 @@ mod assignment;
 mod cluster;
 mod code;
 mod connection;
+mod lists;
 mod login;
 mod offsets;
 mod settings;

@@ -59,6 +59,38 @@ impl Cluster {
         }
     }
 
+    /// Returns the end offsets of partitions; `None` for one whose leader does not know it within a few seconds, or that has no leader. Leaves
+    /// out partitions that do not exist, or that the user may not describe.
+    pub async fn ends(
+        &mut self,
+        places: &BTreeSet<TopicPartition>,
+    ) -> anyhow::Result<BTreeMap<TopicPartition, Option<i64>>> {
+        if places.is_empty() {
+            return Ok(BTreeMap::new());
+        }
+        let topics = places.iter().map(|place| place.topic.clone()).collect();
+        let mut retry = RETRY.within(LOSS_TIMEOUT);
+        loop {
+            let existing = leaders_of(self.metadata(Some(&topics)).await?).into_keys();
+            let asked = existing.filter(|place| places.contains(place));
+            let asked: Vec<_> = asked.map(|place| (place, LATEST)).collect();
+            let offsets = match self.list_offsets(&asked).await {
+                Ok(offsets) => offsets,
+                // A lost broker stays the leader until the others know of the loss.
+                Err(_) if retry.pause().await => continue,
+                Err(error) => return Err(error),
+            };
+            let ends = asked.into_iter().map(|(place, _)| {
+                let end = offsets.get(&place).and_then(|end| end.ok());
+                (place, end)
+            });
+            let ends: BTreeMap<_, _> = ends.collect();
+            if ends.values().all(Option::is_some) || !retry.pause().await {
+                return Ok(ends);
+            }
+        }
+    }
+
     /// Asks once for what [`Self::offsets`] returns, and does not wait for new leaders.
     pub async fn list_offsets(
         &mut self,

@@ -1,0 +1,56 @@
+"""Lists and describes while the only replica of some partitions is lost: a part that is not known is never shown as none."""
+
+from __future__ import annotations
+
+import json
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from harness.cluster import Cluster
+from harness.probes import ask
+from harness.waiting import WAIT_S, wait_until
+
+COORDINATOR_NOT_AVAILABLE = 15
+ONE_SHARD = ["offsets.topic.num.partitions=1", "transaction.state.log.num.partitions=1", "share.coordinator.state.topic.num.partitions=1"]
+# Each command, the lags that it prints, and a part of its error.
+INCOMPLETE = [
+    ("group describe workers", [], "cannot read the lag of workers"),
+    ("group describe readers", [None], "no leader answers for t-0"),
+    ("group list", [None, None], "cannot read the lag of workers"),
+    ("txn list", [], "__transaction_state-0 has no leader"),
+    ("topic describe t", [], "the offsets of t-0 are not known"),
+    ("schedule stats", [], "3 partitions are offline"),
+    ("dedup stats", [], "3 partitions are offline"),
+]
+
+
+@pytest.mark.slow
+@pytest.mark.cluster([*ONE_SHARD, "min.insync.replicas=1"])
+def test_a_command_names_the_part_that_is_not_known_and_fails(cluster: Cluster) -> None:
+    one, two, _ = cluster.nodes
+    wait_until("the topic of transactions exists", lambda: not ask(one, "FindCoordinator", 2, {"Key": "any", "KeyType": 1})["ErrorCode"], WAIT_S)
+    moves = [f"cluster move {topic}-0 --to 2 --fewer-replicas" for topic in ("t", "__share_group_state", "__transaction_state")]
+    seeks = [f"group seek {group} -t t --to earliest" for group in ("readers", "workers")]
+    for command in "topic create t -p 1", "produce t -v a", "group setup workers --tries 3", *seeks, *moves:
+        done = one.ctl(*command.split())
+        assert not done.returncode, f"{command}: {done.stderr}"
+    two.kill()
+    wait_until("three partitions have no leader", lambda: sum(row["leader"] not in (1, 2, 3) for row in one.rows("cluster", "leaders")) == 3, WAIT_S, 0.2)
+    assert ask(one, "ListTransactions", 0, {})["ErrorCode"] == COORDINATOR_NOT_AVAILABLE
+
+    with ThreadPoolExecutor(len(INCOMPLETE)) as pool:
+        results = pool.map(lambda case: one.ctl(*case[0].split(), "-o", "json"), INCOMPLETE)
+        for (command, lags, error), done in zip(INCOMPLETE, results, strict=True):
+            rows = [json.loads(line) for line in done.stdout.splitlines()]
+            assert done.returncode == 1 and error in done.stderr, f"{command}: {done.stdout}{done.stderr}"
+            assert [row["lag"] for row in rows if "lag" in row] == lags, command
+
+    two.start()
+
+    def is_complete() -> bool:
+        done = one.ctl("group", "describe", "workers", "readers", "-o", "json")
+        assert done.returncode or [json.loads(line)["lag"] for line in done.stdout.splitlines()] == [1, 1], done.stdout
+        return not done.returncode
+
+    wait_until("the lags are known", is_complete, WAIT_S)

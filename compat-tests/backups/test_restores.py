@@ -12,6 +12,7 @@ from pathlib import Path
 
 import pytest
 
+from backups import stored_holds
 from backups.ledger import Ledger
 from backups.steps import SMALL, back_up, ctl, files, folder_settings, new_node, offline, restored, values
 from cluster import test_restored_folders
@@ -27,7 +28,7 @@ from share_groups import stored_queue
 from share_groups.test_single_node import as_cluster
 
 # The last one is of the last release.
-FIXTURES = [COMPAT_TESTS / "fixtures" / name for name in ("v0.3.0-backup", "v0.3.0-release-backup")]
+FIXTURES = [COMPAT_TESTS / "fixtures" / name for name in ("v0.3.0-backup", "v0.3.0-release-backup", "v0.4.0-release-backup")]
 CLEANING = ["log.retention.check.interval.ms=100", "log.cleaner.backoff.ms=100", "log.segment.delete.delay.ms=0"]
 
 
@@ -321,17 +322,21 @@ def test_invalid_settings_are_refused(scratch: Path) -> None:
 def test_the_fixture_is_restored(scratch: Path, settings: list[str], fixture: Path) -> None:
     """`CHRONOS_WRITE_FIXTURES=1` writes the last fixture again."""
     if os.environ.get("CHRONOS_WRITE_FIXTURES") and fixture == FIXTURES[-1]:
-        with new_node(scratch, [*settings, "log.retention.ms=-1"]) as node:
+        with new_node(scratch, [*settings, *stored_holds.SETTINGS, "log.retention.ms=-1"]) as node:
             send(node, "t", {"old": {}})
             back_up(node)
             stored_queue.write(as_cluster(node))
             send(node, "t", {"held": {AFTER: "3000d"}})
+            open_transaction = stored_holds.write(node)
             back_up(node)
+            open_transaction.abort_transaction(WAIT_S)
         shutil.rmtree(fixture, ignore_errors=True)
         shutil.copytree(scratch / "backup", fixture)
-    with restored(scratch, CLEANING, fixture, "--drill") as node:
+    with restored(scratch, [*CLEANING, *stored_holds.SETTINGS], fixture, "--drill") as node:
         assert (values(node, "t"), [value for value, _ in held(node, "t")]) == (["old"], ["held"])
         assert ctl(node, "config", "get", "log.retention.ms")[0]["value"] == "-1"
         ctl(node, "cluster", "resume-deliveries")
         assert not stored_queue.wrong(node)
         stored_queue.finish(node)
+        if not fixture.name.startswith("v0.3.0"):
+            stored_holds.check(node)

@@ -18,8 +18,12 @@ if [ ! -f "$cache/curl/libcurl.a" ]; then
   ar rc "$cache/curl/libcurl.a" "$cache/curl/empty.o"
 fi
 export LIBRARY_PATH="$cache/curl${LIBRARY_PATH:+:$LIBRARY_PATH}"
+# Cargo compiles each C library for each profile, mostly with the same flags. ccache does that once.
+if command -v ccache > /dev/null; then export CC="${CC:-ccache gcc}" CCACHE_DIR="${CCACHE_DIR:-$cache/ccache}"; fi
+# Most files of librdkafka include zlib.h. Its copy in the build folder has another path for each profile, so that ccache would miss.
+zlib=("${CARGO_HOME:-$HOME/.cargo}"/registry/src/*/libz-sys-"$(sed -n '/^name = "libz-sys"$/{n;s/^version = "\(.*\)"$/\1/p}' Cargo.lock)"/src/zlib)
 # librdkafka ignores Cargo's profile. It compiles with debug information, and optimizes a C++ library that nothing links.
-export CFLAGS="${CFLAGS:--g0}" CXXFLAGS="${CXXFLAGS:--g0 -O0}"
+export CFLAGS="${CFLAGS:--g0 -I${zlib[0]}}" CXXFLAGS="${CXXFLAGS:--g0 -O0}"
 # Debian's libclang1 has no headers of clang. bindgen can use those of gcc.
 export BINDGEN_EXTRA_CLANG_ARGS="${BINDGEN_EXTRA_CLANG_ARGS:--I$(gcc -print-file-name=include)}"
 export PATH="$cache/tools/bin:$PATH"

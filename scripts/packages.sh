@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # packages.sh build|linters|quick-tests|java|tests|package-tests|dist|chart: installs what is missing, with apt where we may, else says the exact command.
-#   build          what compiling takes: C++ compiler, libclang for bindgen, make, OpenSSL
+#   build          what compiling takes: C++ compiler, ccache, libclang for bindgen, make, OpenSSL
 #   linters        what `make verify` takes: cargo-deny, ruff, mypy, shellcheck
 #   quick-tests    what `make test` takes: cargo-nextest, kcat, tools for faults; checks the version of Python
 #   java           checks the versions of Java and Maven, which Apache Kafka takes
@@ -138,6 +138,7 @@ case ${1:?build, linters, quick-tests, java, tests, package-tests, dist or chart
     has cargo > /dev/null || { echo "Rust is missing: install it with rustup" >&2; exit 1; }
     need g++ has g++
     need make has make
+    need ccache has ccache
     need pkg-config has pkg-config
     need libssl-dev pkg-config --exists openssl
     need libclang-14-dev has_libclang

@@ -110,8 +110,8 @@ test-cluster: build for-all-tests ## KILLS=100: nodes of a cluster are killed, p
 test-links: build for-all-tests ## CASES=...: three nodes on slow links, with slow disks and behind a firewall: times to create a topic and to fail over, and what health says
 	$(call timed,links and disks,$(with_release) scripts/python.sh -m cluster.links_and_disks $(foreach case,$(CASES),'$(case)'))
 
-test-upgrade: build for-all-tests ## three nodes of the last release are upgraded under load, one goes back and forth, and the upgrade is finished: errors at clients = 0
-	@$(ENV) scripts/released.sh > /dev/null && scripts/released.sh bb844d0c > /dev/null
+test-upgrade: build for-all-tests ## three nodes of the last release are upgraded under load, one goes back and forth, and the upgrade is finished: errors at clients = 0; older clusters are migrated
+	@$(ENV) scripts/released.sh > /dev/null
 	$(call long_steps)
 
 test-damage: build for-quick-tests ## CASES=...: each file of one node is damaged in each way, while it runs and after stops, kills and power losses: cells failed = 0

@@ -253,7 +253,6 @@ async fn readyz(
     RawQuery(query): RawQuery,
 ) -> impl IntoResponse {
     let mut reasons = health::not_ready_because(&broker);
-    // Earlier releases ignore the query, and would refuse another path.
     if reasons.is_empty() && query.is_some_and(|query| query.starts_with("sync")) {
         reasons.extend(first_sync.check(&broker.metadata.image(), broker.node_id));
     }

@@ -5,7 +5,6 @@ and the share groups, schedules and forward job of `make torture`.
 
 While both releases run, each hands the controller's role over to the other, and sends it a snapshot. One node goes back and is upgraded again.
 `finish-upgrade` is refused while an old node is there. Afterwards the old binary is refused.
-upgrade_level.py checks what `finish-upgrade` changes.
 """
 
 from __future__ import annotations
@@ -13,30 +12,23 @@ from __future__ import annotations
 import contextlib
 import random
 import re
-import subprocess
 import time
 import urllib.request
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
-from confluent_kafka import KafkaError
 
-from backups.steps import back_up, folder_settings, restored, values
-from cluster import upgrade_level
 from cluster.loads import FlushedTransactions, Records
 from cluster.nemesis import PARTS, run_parts
 from cluster.scenarios import Run
 from harness import probes
 from harness.cluster import Cluster
-from harness.commands import refusal, rows
-from harness.environment import REPOSITORY, binary
+from harness.environment import binary, last_release
 from harness.needs import need_kafka
 from harness.node import Node
 from harness.probes import CHANGE_S, PARTITIONS, Acks
 from harness.waiting import wait_until
-from share_groups.steps import accept
-from share_groups.worker import ACCEPT, GROUP, Worker
 from torture.loads.forward_jobs import ForwardJob
 from torture.loads.schedules import Schedules
 from torture.loads.share_groups import ShareGroups
@@ -52,16 +44,6 @@ HAND_OVER_ATTEMPTS = 4
 REASON = re.compile(r"\b(level|release|upgrade|version)", re.IGNORECASE)
 # The load counts these errors of transactional producers and continues, because it is made for crashes.
 CLIENT_ERRORS = ("had to abort", "producers replaced")
-# The topics for the checks of the level, by when they are created.
-OF_LAST_RELEASE, BEFORE_FINISH = "of-last-release", "before-finish"
-# Release 0.2.0.
-OF_LEVEL_2 = "bb844d0c"
-
-
-class AcceptedForwardJob(ForwardJob):
-    """The target refuses no record, because a redrive needs a finished upgrade."""
-
-    has_dead_letters = False
 
 
 class KeptSchedules(Schedules):
@@ -180,23 +162,6 @@ class Upgrade:
             assert done.returncode == 1 and REASON.search(said), f"finish-upgrade on {self.name(node)} ends with {done.returncode}: {said}"
             assert node.binary == self.old or any(re.search(rf"\b{number}\b", said) for number in old), f"finish-upgrade names no old node: {said}"
             self.say(f"finish-upgrade on {self.name(node)}, with {self.name(self.cluster.controller())} as controller, is refused: {said}")
-        self.new_level_is_unused(OF_LAST_RELEASE)
-
-    def new_level_is_unused(self, topic: str) -> None:
-        """Expects that each node treats a topic as the last release does."""
-        for node in self.cluster.nodes:
-            upgrade_level.expect_settings_refused(node, topic, is_new=node.binary == self.new)
-        assert upgrade_level.held_after_cancels_of_resends(self.cluster, topic) == len(PARTITIONS)
-        assert upgrade_level.compressed_held_records(self.cluster, topic, "before") == 0
-        self.say(f"all nodes refuse the new settings, and {topic} has no redirects and no compressed held records")
-
-    def new_level_is_used(self) -> None:
-        """Expects that existing topics have the features of the new level."""
-        for node, topic in zip(self.cluster.nodes, (OF_LAST_RELEASE, BEFORE_FINISH)):
-            assert upgrade_level.held_after_cancels_of_resends(self.cluster, topic) == 0
-            assert upgrade_level.compressed_held_records(self.cluster, topic, "after") == len(PARTITIONS)
-            upgrade_level.expect_settings_accepted(node, topic)
-        self.say("the id of a resent record cancels it, held records are compressed, and the new settings are accepted")
 
     def finish(self) -> None:
         """Finishes the upgrade."""
@@ -231,7 +196,6 @@ class Upgrade:
     def steps(self) -> None:
         """Runs the upgrade."""
         first, second, third = self.cluster.nodes
-        probes.create_topic(first, OF_LAST_RELEASE, is_spread=True)
         self.restart_with(first, self.new)
         self.hand_over(second, first)
         self.finish_is_refused()
@@ -246,10 +210,7 @@ class Upgrade:
         self.finish_is_refused()
         self.hand_over(third, first)
         self.restart_with(first, self.new)
-        probes.create_topic(first, BEFORE_FINISH, is_spread=True)
-        self.new_level_is_unused(BEFORE_FINISH)
         self.finish()
-        self.new_level_is_used()
 
         self.stop(third)
         self.old_is_refused(third, third.data, "its folder")
@@ -267,7 +228,7 @@ def upgrade(cluster: Cluster, old: str, resources: contextlib.ExitStack) -> list
     run = Run(cluster, Records(cluster.bootstrap, rng), rng, 1)
     upgrading = Upgrade(run, old)
     world = World(cluster, rng, resources)
-    loads = [load(world) for load in (ShareGroups, KeptSchedules, AcceptedForwardJob)]
+    loads = [load(world) for load in (ShareGroups, KeptSchedules, ForwardJob)]
     parts = [PARTS["groups"], FlushedTransactions, PARTS["copier"], *(lambda *_, load=load: load for load in loads)]
     wrong = run_parts(run, lambda _: upgrading.steps(), parts) or upgrading.acks.lost()
     if not wrong:
@@ -281,54 +242,11 @@ def upgrade(cluster: Cluster, old: str, resources: contextlib.ExitStack) -> list
     return wrong
 
 
-def release(*commit: str) -> str:
-    """Returns the path of the node of a release, by default of the last one."""
-    return subprocess.check_output([REPOSITORY / "scripts/released.sh", *commit], text=True).strip() + "/chronosdb"
-
-
-@pytest.mark.long(target="test-upgrade")
-def test_order_pauses_fetch_limits_and_backups_need_a_finished_upgrade(scratch: Path, name: str) -> None:
-    settings = {"chronos.share.key.concurrency": "1", "chronos.share.paused": "true", "chronos.share.fetch.max.records": "2"}
-    cluster = Cluster(scratch, ["share.coordinator.state.topic.num.partitions=1"])
-    for node in cluster.nodes:
-        node.binary = release(OF_LEVEL_2)
-    with cluster:
-        cluster.formed()
-        for node in cluster.nodes:
-            assert node.stop(CHANGE_S) == 0
-            node.binary = binary()
-            node.settings += folder_settings(scratch)
-            node.start()
-        wait_until("backups wait", lambda: upgrade_level.ADVICE in refusal(cluster, "backup", "now"), CHANGE_S)
-        rows(cluster, "topic", "create", name, "-p", 1)
-        for key in "aabc":
-            rows(cluster, "produce", name, "-k", key, "-v", "v")
-        worker = Worker(cluster, name).configure(auto_offset_reset="earliest").join()
-        for node in cluster.nodes:
-            for setting, value in settings.items():
-                code, why = upgrade_level.alter(node, name, {setting: value}, GROUP)
-                assert code == KafkaError.INVALID_CONFIG and f"{setting} needs level 3" in why and upgrade_level.ADVICE in why
-        for command in ("setup", name, "--per-key", "1"), ("pause", name), ("setup", name, "--per-fetch", "2"):
-            assert upgrade_level.ADVICE in refusal(cluster, "group", *command)
-
-        assert rows(cluster, "cluster", "finish-upgrade") == [{"level": 4, "previous_level": 2}]
-        leader = cluster.leader(name)
-        wait_until("the settings are accepted", lambda: not upgrade_level.alter(leader, name, settings, GROUP)[0], CHANGE_S)
-        assert not worker.fetch(wait_ms=1000)
-        rows(cluster, "group", "resume", name)
-        assert [worker.take(), worker.take(), worker.fetch()] == [{0: 1, 2: 1}, {3: 1}, {}]
-        worker.acknowledge({0: ACCEPT})
-        accept(worker, [1])
-        back_up(leader)
-    with restored(scratch, folder_settings(scratch)) as node:
-        assert values(node, name) == ["v"] * 4
-
-
 @pytest.mark.long(target="test-upgrade")
 @pytest.mark.alone
 def test_an_upgrade_under_load_gives_clients_no_error(scratch: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     need_kafka()
-    old = release()
+    old = last_release()
     monkeypatch.setenv("RUST_LOG", LOG_LEVELS)
     cluster = Cluster(scratch, cuttable=True)
     for node in cluster.nodes:

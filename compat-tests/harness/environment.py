@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import shutil
+import subprocess
 import sys
 from pathlib import Path
 
@@ -39,6 +40,11 @@ def binary() -> str:
 def chronosctl() -> str:
     """Returns the path of the chronosctl beside the node."""
     return str(Path(binary()).with_name("chronosctl"))
+
+
+def last_release() -> str:
+    """Returns the path of the node of the last release, which scripts/released.sh builds once."""
+    return subprocess.check_output([REPOSITORY / "scripts/released.sh"], text=True).strip() + "/chronosdb"
 
 
 def prometheus_program() -> str:

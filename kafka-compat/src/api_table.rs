@@ -19,13 +19,6 @@ pub struct Api {
     pub listed_min: i16,
 }
 
-impl Api {
-    /// Returns whether the API belongs to share groups.
-    pub(crate) fn is_of_share_groups(self) -> bool {
-        matches!(self.key as i16, 76..=79 | 90..=92)
-    }
-}
-
 /// A row of the table: the API, and the lowest and the highest version. After adding one, print `schema/table.rs` again.
 macro_rules! api {
     ($name:ident, $min:literal, $max:literal) => {

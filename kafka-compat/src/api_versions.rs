@@ -14,7 +14,7 @@ use kafka_protocol::{
 
 use crate::{
     api_table::{APIS, Api},
-    features::{FEATURES, SHARE_VERSION},
+    features::FEATURES,
     response::Response,
     streams_groups,
 };
@@ -25,22 +25,15 @@ const FEATURES_FROM: i16 = 3;
 const LEVEL_0_FROM: i16 = 4;
 
 /// Returns the response to a request.
-pub(crate) fn api_versions(
-    version: i16,
-    request: &ApiVersionsRequest,
-    has_share_groups: bool,
-) -> Response {
-    let body = body(version, request, has_share_groups);
+pub(crate) fn api_versions(version: i16, request: &ApiVersionsRequest) -> Response {
+    let body = body(version, request);
     let error = Some(body.error_code).filter(|code| *code != 0);
     Response::new(body, error)
 }
 
-fn body(version: i16, request: &ApiVersionsRequest, has_share_groups: bool) -> ApiVersionsResponse {
-    let apis = APIS
-        .iter()
-        .filter(|api| has_share_groups || !api.is_of_share_groups());
+fn body(version: i16, request: &ApiVersionsRequest) -> ApiVersionsResponse {
     let streams = streams_groups::KEYS.map(|key| ApiVersion::default().with_api_key(key));
-    let mut apis: Vec<_> = apis.copied().map(row).chain(streams).collect();
+    let mut apis: Vec<_> = APIS.iter().copied().map(row).chain(streams).collect();
     apis.sort_by_key(|api| api.api_key);
     if version < FEATURES_FROM {
         return ApiVersionsResponse::default().with_api_keys(apis);
@@ -49,11 +42,8 @@ fn body(version: i16, request: &ApiVersionsRequest, has_share_groups: bool) -> A
     if !named {
         return ApiVersionsResponse::default().with_error_code(INVALID_REQUEST);
     }
-    let features = FEATURES
+    let listed = FEATURES
         .iter()
-        .filter(|f| has_share_groups || f.name != SHARE_VERSION);
-    let listed = features
-        .clone()
         .filter(|f| version >= LEVEL_0_FROM || f.min > 0);
     let supported = listed.map(|f| {
         SupportedFeatureKey::default()
@@ -61,7 +51,7 @@ fn body(version: i16, request: &ApiVersionsRequest, has_share_groups: bool) -> A
             .with_min_version(f.min)
             .with_max_version(f.max)
     });
-    let finalized = features.filter(|f| f.finalized).map(|f| {
+    let finalized = FEATURES.iter().filter(|f| f.finalized).map(|f| {
         FinalizedFeatureKey::default()
             .with_name(StrBytes::from_static_str(f.name))
             .with_min_version_level(f.max)

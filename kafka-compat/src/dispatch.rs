@@ -63,9 +63,7 @@ pub(crate) async fn dispatch<S: Service>(
     let api = row.key;
     tracing::debug!(?api, version, correlation_id, client_id = ?header.client_id, address = %origin.session.address, "request received");
     let encoded = |response, version| encoded_as(api, response, version);
-    if !(row.min..=row.max).contains(&version)
-        || (row.is_of_share_groups() && !service.has_share_groups())
-    {
+    if !(row.min..=row.max).contains(&version) {
         return match api {
             ApiKey::ApiVersions => encoded(unsupported(), 0),
             // This includes Produce 0 to 2, which ApiVersions lists but which have no response format that these
@@ -92,10 +90,7 @@ pub(crate) async fn dispatch<S: Service>(
     // Produce frees its frame before it waits for the disk.
     let request_bytes = element_bytes + if is_produce { 0 } else { size };
     if let RequestBody::Codec(RequestKind::ApiVersions(body)) = body {
-        return encoded(
-            api_versions(version, &body, service.has_share_groups()),
-            version,
-        );
+        return encoded(api_versions(version, &body), version);
     }
     let request = Request {
         api,

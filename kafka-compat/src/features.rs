@@ -4,9 +4,6 @@
 //! `kraft.version` for voters with directory ids (KIP-853), `group.version` for the consumer protocol (KIP-848), and
 //! `transaction.version` 2 for a new producer epoch per transaction (KIP-890).
 
-/// The feature of share groups (KIP-932).
-pub(crate) const SHARE_VERSION: &str = "share.version";
-
 /// A cluster feature.
 #[derive(Clone, Copy, Debug)]
 pub struct Feature {
@@ -41,7 +38,7 @@ pub const FEATURES: [Feature; 5] = [
         finalized: true,
     },
     Feature {
-        name: SHARE_VERSION,
+        name: "share.version",
         min: 0,
         max: 1,
         finalized: true,

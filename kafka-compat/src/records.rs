@@ -44,7 +44,6 @@ const RECORD_ERRORS_SHOWN: usize = 3;
 
 /// The rules for the records of a Produce request: settings of the topic, and properties of the request.
 #[derive(Clone, Debug)]
-#[expect(clippy::struct_excessive_bools, reason = "independent settings")]
 pub struct RecordRules {
     /// The version of the Produce request. Batches with zstd need version 7.
     pub produce_version: i16,
@@ -64,10 +63,8 @@ pub struct RecordRules {
     pub arrival: Arrival,
     /// The setting `schedule.max.delay.ms`.
     pub max_delay_ms: i64,
-    /// Whether all nodes know schedules, spreads and deadlines.
-    pub is_upgraded: bool,
-    /// Whether all nodes know the commands of transactions, and that overdue records lose their schedule keys.
-    pub has_cancel_level: bool,
+    /// Whether an overdue record that is stored at once keeps its schedule key, spread and deadline. Those of producers lose them, like held records.
+    pub keeps_overdue_commands: bool,
     /// The overdue records that are held, except in transactions.
     pub held_overdue: HeldOverdue,
     /// The rules for producers; `None` refuses recurring schedules, and applies no defaults.

@@ -54,10 +54,6 @@ pub trait Service: Send + Sync + 'static {
     fn interrupted(&self) -> impl Future<Output = ()> + Send {
         std::future::pending()
     }
-    /// Returns whether the APIs of share groups are offered.
-    fn has_share_groups(&self) -> bool {
-        true
-    }
     /// Returns the current limits of connections.
     fn limits(&self) -> Limits;
     /// Returns how many connections from one address may be open at once.

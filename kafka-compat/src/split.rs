@@ -271,7 +271,7 @@ impl<'a> Split<'a> {
         key: Option<Bytes>,
         overdue: Option<DueTime>,
     ) -> Result<Effect, Refused> {
-        let loses_commands = overdue.is_some() && self.rules.has_cancel_level;
+        let loses_commands = overdue.is_some() && !self.rules.keeps_overdue_commands;
         if overdue != self.overdue.last().copied() && !self.held.original.is_transactional() {
             self.overdue.extend(overdue);
         }

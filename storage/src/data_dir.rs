@@ -28,7 +28,7 @@ use crate::{checkpoint, disk::RealDisk};
 
 /// The latest format of data folders that this release reads and writes.
 pub const FORMAT: u32 = 5;
-/// The format of a new data folder. It stays until [`DataDir::raise_format`], so that earlier releases can open the folder.
+/// The format of an empty data folder. The node raises it when it knows whether it runs alone, or which level its cluster has.
 const FIRST_FORMAT: u32 = 1;
 
 /// The folder in `<data>` that has the folder of a node while it is restored.
@@ -176,11 +176,21 @@ impl DataDir {
 
     /// Raises the format of the folder, so that releases without this format refuse it. Never lowers it. Blocks on the disk.
     pub fn raise_format(&self, format: u32) -> io::Result<()> {
+        self.change_format(|before| before.max(format))
+    }
+
+    /// Gives a folder that was emptied the format of a new one. Blocks on the disk.
+    pub fn reset_format(&self) -> io::Result<()> {
+        self.change_format(|_| FIRST_FORMAT)
+    }
+
+    fn change_format(&self, change: impl FnOnce(u32) -> u32) -> io::Result<()> {
         let mut node = self.node.lock();
-        if format > node.format {
-            let raised = NodeFile { format, ..*node };
-            raised.write(&self.path.join("node.json"))?;
-            *node = raised;
+        let format = change(node.format);
+        if format != node.format {
+            let changed = NodeFile { format, ..*node };
+            changed.write(&self.path.join("node.json"))?;
+            *node = changed;
         }
         Ok(())
     }

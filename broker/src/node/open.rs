@@ -15,7 +15,7 @@ use peers::level::Level;
 use scheduler::Clock;
 use settings::LiveConfig;
 use storage::{
-    data_dir::DataDir,
+    data_dir::{DataDir, FORMAT},
     disk::{
         FileCache, RealDisk,
         filesystem_sync::{FileSystem, FilesystemSync},
@@ -58,9 +58,11 @@ pub(super) async fn open(
     let clients = ClientAddress::of(&config, kafka_at);
     let metrics = Arc::new(Metrics::new()?);
     let metadata = if let Some(member) = member {
-        // The metadata has the level only after a leader is elected.
-        member.levels().raise_cluster(Level(data_dir.format()));
-        let metadata = member.open_metadata(data_dir.path()).await?;
+        let metadata = member.open_metadata(data_dir).await?;
+        if metadata.is_leader() && !metadata.image().has_members() {
+            // This node has formed the cluster, perhaps with the topics of an earlier release.
+            keep_ended_rule(&metadata, data_dir).await?;
+        }
         let shared = Shared::new(member, &metadata, live, data_dir);
         shared.register(&clients).await?;
         metadata
@@ -73,7 +75,10 @@ pub(super) async fn open(
             listeners: clients.listeners,
         };
         let metadata = Metadata::open(data_dir.path(), options).await?;
-        keep_ended_rule(&metadata, data_dir).await;
+        // A start must work on a full disk.
+        if let Err(error) = stamp_format(&metadata, data_dir).await {
+            warn!(%error, "cannot note the format of this release in the data folder; the next start tries again");
+        }
         metadata
     };
     let journal = open_journal(data_dir, &metadata.image(), config.node_id)?;
@@ -130,30 +135,30 @@ pub(super) async fn open(
     })
 }
 
-/// Lets the topics of a single node treat ended schedules as before its upgrade. Release 0.2.0 forgot them. A single node has no level, but each
-/// later release leaves traces.
-async fn keep_ended_rule(metadata: &Metadata, data_dir: &DataDir) {
+/// Gives the folder of a single node the format of this release, so that earlier releases refuse it.
+async fn stamp_format(metadata: &Metadata, data_dir: &DataDir) -> anyhow::Result<()> {
+    keep_ended_rule(metadata, data_dir).await?;
+    Ok(data_dir.raise_format(FORMAT)?)
+}
+
+/// Lets the topics of a single node treat ended schedules as before its upgrade. Release 0.2.0 forgot them. A folder without a format does not say which
+/// release has written it, but each later release leaves traces.
+async fn keep_ended_rule(metadata: &Metadata, data_dir: &DataDir) -> anyhow::Result<()> {
     let image = metadata.image();
-    if !image.topics.values().any(|topic| topic.lacks_ended_rule()) {
-        return;
+    let is_stamped = !Level(data_dir.format()).is_first();
+    if is_stamped || !image.topics.values().any(|topic| topic.lacks_ended_rule()) {
+        return Ok(());
     }
     let remembered = image.restore.is_some()
-        || (image.topics.values()).any(|topic| topic.level >= Level::COPIED_HEADERS)
+        || (image.topics.values()).any(|topic| !topic.header_version.is_first())
         || KeyIndex::has_counted_syncs(data_dir);
-    match (metadata.propose(Command::KeepEndedRule {
-        forgot: !remembered,
-    }))
-    .await
-    {
-        Ok(_) => info!(
-            remembered,
-            "topics of earlier releases keep their rule for ended schedules; chronos.schedule.ended changes it"
-        ),
-        // A start must work on a full disk.
-        Err(error) => {
-            warn!(%error, "cannot store the rule for ended schedules; topics of earlier releases remember them");
-        }
-    }
+    let forgot = !remembered;
+    metadata.propose(Command::KeepEndedRule { forgot }).await?;
+    info!(
+        remembered,
+        "topics of earlier releases keep their rule for ended schedules; chronos.schedule.ended changes it"
+    );
+    Ok(())
 }
 
 /// Completes the segments with data that only the journal has. Gives up a damaged journal if each log of the node will be compared with another one.

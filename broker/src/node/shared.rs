@@ -3,8 +3,9 @@
 use std::{io, sync::Arc, time::Duration};
 
 use anyhow::{Context, bail};
-use cluster::{ClientAddress, ClusterMember};
+use cluster::{ClientAddress, ClusterMember, upgrade::ComparedSettings};
 use metadata::{Command, Metadata};
+use peers::level::Level;
 use settings::LiveConfig;
 use storage::data_dir::DataDir;
 use tokio::time::sleep;
@@ -39,13 +40,17 @@ impl Shared {
 
     /// Registers this start of the node. If the node has just formed the cluster, it first sets the cluster level.
     pub(super) async fn register(&self, clients: &ClientAddress) -> anyhow::Result<()> {
-        let settings = self.config.of_file().shared_values();
-        let chosen = self.member.choose_first_level(settings).await;
+        let settings = ComparedSettings::of(&self.config);
+        let format = Level(self.data_dir.format());
+        let chosen = self
+            .member
+            .choose_first_level(format, settings.shared.clone());
         chosen
+            .await
             .map_err(anyhow::Error::msg)
             .context("cannot set the level of the new cluster")?;
         tokio::select! {
-            registered = self.member.register(clients) => registered?,
+            registered = self.member.register(clients, settings) => registered?,
             () = self.follow_level() => {}
             () = self.metadata.ended() => bail!("the metadata log has failed; the messages above say why"),
         }
@@ -97,7 +102,7 @@ impl Shared {
         let mut settings = self.config.of_file().shared_values();
         loop {
             let image = Arc::clone(&images.borrow_and_update());
-            let takes_part = image.shares_settings() && image.brokers.contains_key(&node);
+            let takes_part = image.brokers.contains_key(&node);
             if takes_part && image.shared_settings.files.get(&node) != Some(&settings) {
                 let settings = settings.clone();
                 let declared = self

@@ -198,13 +198,6 @@ fn forward(caller: &Caller<'_>) {
     let save = json!({"jobId": "f", "options": pull, "value": "first"});
     caller.ask("PullService/SavePullState", save.clone());
     caller.refused("PullService/SavePullState", save, "STATE_CHANGED");
-    let of_earlier_worker =
-        json!({"jobId": "f", "options": {"inbox": "in", "topic": "t"}, "version": 1});
-    caller.refused(
-        "PullService/SavePullState",
-        of_earlier_worker,
-        "JOB_CONFLICT",
-    );
     caller.ask("PullService/ReportInboxRead", json!({"jobId": "f"}));
     let state = caller.ask(
         "PullService/GetPullState",

@@ -23,7 +23,6 @@ class ForwardJob(Load):
 
     name = "forward"
     at_least_once = False
-    has_dead_letters = True
 
     def start(self) -> None:
         scratch = self.world.cluster.scratch
@@ -43,8 +42,7 @@ class ForwardJob(Load):
             self.sent.append(self.send(p, self.name, str(len(self.sent)), headers=headers))
 
         self.go(self.repeat, p, hold, 0.1)
-        if self.has_dead_letters:
-            self.go(self.refuse_and_redrive)
+        self.go(self.refuse_and_redrive)
 
     def set_limit(self, limit: int) -> None:
         self.target.ctl("topic", "alter", self.name, "-c", f"max.message.bytes={limit}").check_returncode()
@@ -65,8 +63,7 @@ class ForwardJob(Load):
         self.set_limit(ACCEPTING)
 
         def has_all() -> bool:
-            if self.has_dead_letters:
-                self.world.ctl("forward", "redrive", self.name)
+            self.world.ctl("forward", "redrive", self.name)
             return len(self.forwarded()) >= len(self.sent)
 
         self.expect("all records are forwarded", has_all, pause=1)

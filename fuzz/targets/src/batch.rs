@@ -26,9 +26,8 @@ pub fn run(data: &[u8]) {
         aliases: [].into(),
         arrival: Arrival::at(NOW_MS),
         max_delay_ms: 366 * 86_400_000,
-        has_cancel_level: true,
+        keeps_overdue_commands: false,
         held_overdue: records::HeldOverdue::default(),
-        is_upgraded: true,
         schedules: Some(records::ScheduleRules::of_only_partition(
             recurrence::Zones::bundled(),
         )),

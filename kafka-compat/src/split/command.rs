@@ -5,7 +5,7 @@ use storage::{batch::BatchHeader, record::RecordRef};
 
 use super::timing::{self, Timing};
 use crate::{
-    record_headers::{CANCEL, Cancelled, ChronosHeaders, HeaderRefused, SCHEDULE_KEY},
+    record_headers::{Cancelled, ChronosHeaders, HeaderRefused, SCHEDULE_KEY},
     records::{CheckedKeys, Misplaced, RecordRules},
 };
 
@@ -49,17 +49,7 @@ pub(super) fn of<'a>(
 ) -> Result<Command<'a>, HeaderRefused> {
     parsed.check_names()?;
     parsed.message_id()?;
-    let check_level = |header: &str| {
-        if batch.is_transactional() && !rules.has_cancel_level {
-            let why = format!(
-                "{header} is not possible in a transaction below cluster level 4; upgrade all nodes, and run chronosctl cluster finish-upgrade"
-            );
-            return Err(HeaderRefused::Malformed(why));
-        }
-        Ok(())
-    };
     if let Some(cancelled) = parsed.cancelled()? {
-        check_level(CANCEL)?;
         if matches!(cancelled, Cancelled::Key(_)) {
             check_partition(record, rules)?;
         }
@@ -74,7 +64,6 @@ pub(super) fn of<'a>(
         && parsed.has_copied_key();
     let key = parsed.schedule_key()?.filter(|_| !is_plain_copy);
     if key.is_some() {
-        check_level(SCHEDULE_KEY)?;
         check_partition(record, rules)?;
     }
     Ok(Command::Deliver(timing, key))

@@ -28,9 +28,8 @@ fn rules() -> RecordRules {
         aliases: [].into(),
         arrival: Arrival::at(NOW_MS),
         max_delay_ms: 366 * 86_400_000,
-        has_cancel_level: true,
+        keeps_overdue_commands: false,
         held_overdue: HeldOverdue::default(),
-        is_upgraded: true,
         schedules: Some(ScheduleRules::of_only_partition(
             recurrence::Zones::bundled(),
         )),
@@ -239,10 +238,10 @@ fn value_of(record: &Record, name: &str) -> Option<String> {
     Some(String::from_utf8(value.to_vec()).unwrap())
 }
 
-/// Stores a record at once, below the level at which it loses headers. Returns the headers that a consumer copies from it, and then `added`.
+/// Stores a record at once with all its headers, as a replay job does. Returns the headers that a consumer copies from it, and then `added`.
 fn copy_of(original: &[(&'static str, &str)], added: &[(&'static str, &str)]) -> Headers {
     let rules = RecordRules {
-        has_cancel_level: false,
+        keeps_overdue_commands: true,
         message_ids: Some(HASH),
         ..rules()
     };
@@ -557,9 +556,9 @@ fn an_overdue_record_keeps_its_time_and_loses_its_other_commands() {
         (DELIVER_BY, SOON),
         ("trace", "t"),
     ]);
-    let names = |has_cancel_level| -> Vec<_> {
+    let names = |keeps_overdue_commands| -> Vec<_> {
         let rules = RecordRules {
-            has_cancel_level,
+            keeps_overdue_commands,
             ..rules()
         };
         let checked = check_produce(Some(batch(std::slice::from_ref(&overdue))), &rules).unwrap();
@@ -570,8 +569,8 @@ fn an_overdue_record_keeps_its_time_and_loses_its_other_commands() {
         sent.filter(|name| value_of(&stored, name).is_some())
             .collect()
     };
-    assert_eq!(names(true), [DELIVER_AT, "trace"]);
-    assert_eq!(names(false).len(), overdue.len());
+    assert_eq!(names(false), [DELIVER_AT, "trace"]);
+    assert_eq!(names(true).len(), overdue.len());
 }
 
 #[test]

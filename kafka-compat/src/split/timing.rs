@@ -6,9 +6,7 @@ use recurrence::{AHEAD_MS, Held, Schedule, offset_within};
 use storage::{batch::BatchHeader, record::RecordRef};
 
 use crate::{
-    record_headers::{
-        ChronosHeaders, DELIVER_BY, DELIVER_SPREAD, HeaderRefused, REPEAT, first_occurrence,
-    },
+    record_headers::{ChronosHeaders, DELIVER_BY, HeaderRefused, REPEAT, first_occurrence},
     records::{CheckedKeys, Misplaced, RecordRules},
 };
 
@@ -72,11 +70,6 @@ pub(super) fn of(
     let (spread_ms, deadline) = (parsed.spread_ms()?, parsed.deadline()?);
     if !parsed.repeats() && spread_ms.is_none() && deadline.is_none() {
         return Ok(due.map_or(Timing::Now, |due| once(due.0)));
-    }
-    if !rules.is_upgraded {
-        return Err(HeaderRefused::Malformed(format!(
-            "headers {REPEAT}, {DELIVER_SPREAD} and {DELIVER_BY} need cluster level 2; upgrade all nodes, and run chronosctl cluster finish-upgrade"
-        )));
     }
     // First occurrences, and spreads without a time, count from the arrival.
     if parsed.repeats() || due.is_none() {

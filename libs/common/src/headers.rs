@@ -52,8 +52,7 @@ pub const CREATED_AT: &str = "chronos-created-at";
 pub const APPLIED: &str = "chronos-applied";
 /// The reason why a held record is set aside. Stored in logs.
 pub const SET_ASIDE: &str = "chronos-set-aside";
-/// The time that a delivered record has had in [`DELIVER_BY`]. It is no command. Release 0.3.0 would refuse a copy if the name began with
-/// [`PREFIX`].
+/// The time that a delivered record has had in [`DELIVER_BY`]. It is no command. Stored in logs.
 pub const DEADLINE: &str = "__deadline";
 /// An inbox that the record has passed, as `<cluster id>/<topic>`. No forward job writes the record there.
 pub const PULLED_FROM: &str = "__pull.source";

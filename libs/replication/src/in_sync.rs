@@ -27,19 +27,11 @@ struct Progress {
     last_report: Option<(Millis, Offset)>,
     /// The number of the last fetch that has arrived.
     fetch_number: u64,
-    log_start: ReportedStart,
+    /// The log start offset that the replica has made durable.
+    log_start: Offset,
     confirmed: u64,
     /// A number that the replica has not confirmed yet, and since when the leader waits for it.
     unconfirmed: Option<(u64, Millis)>,
-}
-
-/// The log start offset that a replica has made durable.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct ReportedStart {
-    /// The offset.
-    pub offset: Offset,
-    /// Whether the replica computes it from its own log, as releases of level 1 do. It may never reach the leader's then.
-    pub is_own: bool,
 }
 
 impl Progress {
@@ -169,23 +161,21 @@ impl InSyncReplicas {
     }
 
     /// Notes the log start of a replica, after [`Self::fetched`]. Returns whether it has changed.
-    pub fn report_start(&mut self, node: NodeId, start: ReportedStart) -> bool {
+    pub fn report_start(&mut self, node: NodeId, start: Offset) -> bool {
         let progress = self.progress.get_mut(&node);
-        progress.is_some_and(|p| std::mem::replace(&mut p.log_start, start).offset != start.offset)
+        progress.is_some_and(|p| std::mem::replace(&mut p.log_start, start) != start)
     }
 
     /// Returns the offset below which each replica that can lead next has deleted all records.
     pub fn deleted_to(&self) -> Offset {
-        let starts = self
-            .followers()
-            .map(|p| p.map_or(0, |p| p.log_start.offset));
+        let starts = self.followers().map(|p| p.map_or(0, |p| p.log_start));
         starts.min().unwrap_or(Offset::MAX)
     }
 
     /// Returns the offset from which on no follower in sync has deleted records. It is above the leader's log start if a deletion of an
     /// earlier leader has not reached this one.
     pub fn kept_from(&self) -> Offset {
-        let starts = self.followers().flatten().map(|p| p.log_start.offset);
+        let starts = self.followers().flatten().map(|p| p.log_start);
         starts.max().unwrap_or(0)
     }
 
@@ -394,7 +384,7 @@ impl InSyncReplicas {
             || log
                 .epoch_start
                 .is_some_and(|start| progress.acked_end >= start);
-        let has_deleted = progress.log_start.offset >= log.log_start || progress.log_start.is_own;
+        let has_deleted = progress.log_start >= log.log_start;
         self.partition.is_available(nodes, node)
             && !must_replace(&self.partition, node)
             && is_this_start

@@ -24,12 +24,12 @@ impl ConfiguredPartition {
         if self.awaits_ids(node) {
             return Some(Lack::Awaited);
         }
-        (self.copies_ids && self.lacking_ids.contains_key(&node)).then_some(Lack::Lost)
+        self.lacking_ids.contains_key(&node).then_some(Lack::Lost)
     }
 
     /// Returns the replicas that have message ids which `node` lacks. One that a move adds counts when it is in sync: it may not be marked yet.
     pub fn id_sources(&self, node: NodeId) -> impl Iterator<Item = NodeId> {
-        let lacking = self.lacking_ids.get(&node).filter(|_| self.copies_ids);
+        let lacking = self.lacking_ids.get(&node);
         self.replicas.iter().copied().filter(move |other| {
             self.lacking_ids.get(other) < lacking
                 && (self.isr.contains(other) || self.replicas_before_move().contains(other))
@@ -201,19 +201,6 @@ mod tests {
         lack_ids(&mut partition, NodeId(2), 5_000);
         note_copy(&mut partition, NodeId(2), epoch);
         assert!(partition.awaits_ids(NodeId(2)));
-    }
-
-    #[test]
-    fn without_copies_a_replica_that_lacks_ids_leads_if_no_other_can() {
-        let mut partition = ConfiguredPartition::new(&[NodeId(1), NodeId(2), NodeId(3)], 2);
-        partition.copies_ids = false;
-        lack_ids(&mut partition, NodeId(2), 5_000);
-        fence(&mut partition, &nodes(3, &[NodeId(1)]), NodeId(1), &[]);
-        assert_eq!(partition.leader, Some(NodeId(3)));
-        improve_leader(&mut partition, &nodes(3, &[NodeId(1)]), &[NodeId(3)]);
-        assert_eq!(partition.leader, Some(NodeId(2)), "3 is drained");
-        improve_leader(&mut partition, &nodes(3, &[NodeId(1)]), &[]);
-        assert_eq!(partition.leader, Some(NodeId(3)));
     }
 
     #[test]

@@ -128,8 +128,6 @@ pub struct ConfiguredPartition {
     pub state: PartitionState,
     /// The setting `min.insync.replicas`.
     pub min_insync_replicas: usize,
-    /// Whether the level of the cluster lets replicas copy message ids.
-    pub copies_ids: bool,
 }
 
 impl Deref for ConfiguredPartition {
@@ -152,7 +150,6 @@ impl ConfiguredPartition {
         Self {
             state: PartitionState::new(replicas.to_vec()),
             min_insync_replicas,
-            copies_ids: true,
         }
     }
 
@@ -180,6 +177,12 @@ impl ConfiguredPartition {
 }
 
 impl PartitionState {
+    /// Returns whether another replica would take over if that of `node` turned out to be damaged.
+    pub fn has_other_copy(&self, node: NodeId) -> bool {
+        let is_undamaged = |other: &NodeId| *other != node && !self.damaged.contains(other);
+        self.isr.iter().any(is_undamaged)
+    }
+
     /// Returns a partition whose replicas are all in sync. The first one leads.
     pub fn new(replicas: Vec<NodeId>) -> Self {
         Self {

@@ -116,8 +116,6 @@ pub struct Log {
 pub(crate) struct Writer {
     pub(super) active: Arc<Segment>,
     pub(super) log_start: Offset,
-    /// See [`Log::set_waits_for_hidden`].
-    pub(super) waits_for_hidden: bool,
     /// All frames below were deleted, hidden ones too. The log start can be lower.
     pub(super) deleted_to: Offset,
     /// See [`Log::compacted_to`].
@@ -243,22 +241,9 @@ impl Log {
         Some(producers.transactions.guard(batch, now_ms))
     }
 
-    /// Returns the unit that ends a producer's transaction. If `may_hide`, and the transaction has only hidden frames, its marker does not
-    /// move the visible end.
-    pub fn marker_unit(
-        &self,
-        marker: Marker,
-        producer: Producer,
-        may_hide: bool,
-        now_ms: i64,
-    ) -> Unit {
-        let is_hidden = may_hide
-            && self
-                .writer()
-                .state
-                .producers
-                .transactions
-                .is_hidden(producer.id);
+    /// Returns the unit that ends a producer's transaction. If the transaction has only hidden frames, its marker does not move the visible end.
+    pub fn marker_unit(&self, marker: Marker, producer: Producer, now_ms: i64) -> Unit {
+        let is_hidden = (self.writer().state.producers.transactions).is_hidden(producer.id);
         let attributes = if is_hidden { ATTR_ENDS_HIDDEN } else { 0 };
         let frames = vec![marker.frame_with(attributes, producer.id, producer.epoch, now_ms)];
         Unit { frames }

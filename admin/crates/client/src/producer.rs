@@ -44,7 +44,7 @@ pub struct Ack {
     pub partition: i32,
     /// The record's offset; for a held record, its schedule id.
     pub offset: i64,
-    /// `None` if the broker is Apache Kafka, or of a release before 0.4.0.
+    /// `None` if the broker is Apache Kafka.
     pub effect: Option<Effect>,
 }
 

@@ -200,29 +200,10 @@ fn warnings(job: &pb::ForwardJob, of_topics: &[pb::HealthProblem]) -> Vec<String
         .collect()
 }
 
-struct DeadLetterCounts {
-    all: u64,
-    open: u64,
-}
-
-/// Returns the numbers of dead letters. A worker of release 0.3.0 counts only those of a pull job.
-fn dead_letter_counts(job: &pb::ForwardJob) -> Option<DeadLetterCounts> {
-    if let Some(summary) = &job.summary {
-        return Some(DeadLetterCounts {
-            all: summary.dead_letters,
-            open: summary.open_dead_letters,
-        });
-    }
-    let all = job.pull.as_ref()?.dead_letters;
-    Some(DeadLetterCounts { all, open: all })
-}
-
 fn dead_letters(job: &pb::ForwardJob) -> Option<String> {
     let id = &job.job_id;
     let options = job.options.as_ref()?;
-    let open = dead_letter_counts(job)
-        .filter(|counts| counts.open > 0)?
-        .open;
+    let open = Some(job.summary.as_ref()?.open_dead_letters).filter(|open| *open > 0)?;
     let (place, command) = match options.pull {
         Some(_) => (
             format!(
@@ -374,8 +355,11 @@ pub(crate) fn describe(job: &pb::ForwardJob) -> Described {
         behind: job.behind,
         lag_ms: job.lag.as_ref().map(duration_ms),
         retained_bytes: job.retained_bytes,
-        dead_letters: dead_letter_counts(job).map(|counts| counts.all),
-        open_dead_letters: dead_letter_counts(job).map(|counts| counts.open),
+        dead_letters: job.summary.as_ref().map(|summary| summary.dead_letters),
+        open_dead_letters: job
+            .summary
+            .as_ref()
+            .map(|summary| summary.open_dead_letters),
         open_request: open_request(job),
         last_outcome: (job.summary.as_ref())
             .and_then(|summary| Some(summary.outcome.clone()?.message)),

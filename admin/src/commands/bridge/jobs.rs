@@ -140,8 +140,7 @@ async fn list(client: &mut Client, direction: Direction) -> anyhow::Result<Vec<p
         };
         let answer = client.list_forward_jobs(request).await;
         let page = answer.map_err(grpc::to_error)?.into_inner();
-        // An earlier release always lists the forward jobs.
-        jobs.extend(page.jobs.into_iter().flat_map(|job| direction.check(job)));
+        jobs.extend(page.jobs);
         page_token = page.next_page_token;
         if page_token.is_empty() {
             return Ok(jobs);

@@ -13,13 +13,11 @@ use output::Format;
 use proto::admin::v1 as pb;
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
-use tonic::{Code, Status};
 
 use super::{
     describe, jobs,
     service::{Client, Direction, get},
 };
-use crate::commands::group::UPGRADE_ADVICE;
 
 const POLL_EVERY: Duration = Duration::from_millis(200);
 /// The command ends when the job has had a problem, or the node has not answered, for so long.
@@ -85,7 +83,8 @@ pub(crate) async fn seek(
     let answer = client
         .seek_forward_job(pb::SeekForwardJobRequest { job_id, time })
         .await;
-    let pb::SeekForwardJobResponse { job, request_id } = answer.map_err(to_error)?.into_inner();
+    let pb::SeekForwardJobResponse { job, request_id } =
+        answer.map_err(grpc::to_error)?.into_inner();
     wait(client, format, direction, job, request_id).await
 }
 
@@ -99,15 +98,9 @@ pub(crate) async fn redrive(
     let answer = client
         .redrive_forward_job(pb::RedriveForwardJobRequest { job_id, discard })
         .await;
-    let pb::RedriveForwardJobResponse { job, request_id } = answer.map_err(to_error)?.into_inner();
+    let pb::RedriveForwardJobResponse { job, request_id } =
+        answer.map_err(grpc::to_error)?.into_inner();
     wait(client, format, direction, job, request_id).await
-}
-
-fn to_error(status: Status) -> anyhow::Error {
-    match status.code() {
-        Code::Unimplemented => anyhow::anyhow!("the node lacks this command; {UPGRADE_ADVICE}"),
-        _ => grpc::to_error(status),
-    }
 }
 
 /// Waits for the outcome of a request, and prints it.
@@ -173,9 +166,7 @@ async fn wait(
             Some(_) => {}
         }
         if began.elapsed() > NOTE_AFTER && !std::mem::replace(&mut has_noted, true) {
-            output::warn(
-                "waiting for the worker, which continues also after Ctrl-C; a worker of your own needs release 0.4.0",
-            );
+            output::warn("waiting for the worker, which continues also after Ctrl-C");
         }
         sleep(POLL_EVERY).await;
         match get(&mut client, &id).await {

@@ -196,8 +196,7 @@ pub(super) async fn run(
                 topics: response.topic_count,
                 partitions: response.partition_count,
                 metadata_version: response.metadata_version,
-                // A release without levels sends none.
-                level: response.level.max(1),
+                level: response.level,
             };
             output::rows(format, &[row])?;
         }

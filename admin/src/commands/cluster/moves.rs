@@ -1,11 +1,10 @@
 //! `chronosctl cluster moves|cancel-move`, and the plan that other commands show before they move replicas.
 
 use admin_client::{grpc, wire::TopicPartition};
-use anyhow::{bail, ensure};
+use anyhow::ensure;
 use output::{Format, SHOWN_MAX, size};
 use proto::admin::v1::{self as pb, plan_moves_request::Operation};
 use serde::Serialize;
-use tonic::Code;
 
 use super::client::Client;
 
@@ -73,25 +72,24 @@ pub(super) fn print(
     Ok(())
 }
 
-/// Returns the moves that an operation would begin; `None` if the node's release cannot tell.
+/// Returns the moves that an operation would begin.
 pub(super) async fn plan(
     client: &mut Client,
     operation: Operation,
-) -> anyhow::Result<Option<pb::PlanMovesResponse>> {
+) -> anyhow::Result<pb::PlanMovesResponse> {
     let request = pb::PlanMovesRequest {
         operation: Some(operation),
     };
-    match client.plan_moves(request).await {
-        Ok(plan) => Ok(Some(plan.into_inner())),
-        Err(status) if status.code() == Code::Unimplemented => Ok(None),
-        Err(status) => Err(grpc::to_error(status)),
-    }
+    let response = client.plan_moves(request).await;
+    Ok(response.map_err(grpc::to_error)?.into_inner())
 }
 
 /// Tells people what is about to be moved.
-pub(super) fn announce(format: Format, plan: Option<&pb::PlanMovesResponse>) -> anyhow::Result<()> {
-    let plan = plan.filter(|_| format.is_for_people());
-    plan.map_or(Ok(()), |plan| print(format, &plan.reassignments, SHOWN_MAX))
+pub(super) fn announce(format: Format, plan: &pb::PlanMovesResponse) -> anyhow::Result<()> {
+    if format.is_for_people() {
+        print(format, &plan.reassignments, SHOWN_MAX)?;
+    }
+    Ok(())
 }
 
 /// Prints the whole plan of an operation.
@@ -100,9 +98,7 @@ pub(super) async fn dry_run(
     format: Format,
     operation: Operation,
 ) -> anyhow::Result<()> {
-    let Some(plan) = plan(client, operation).await? else {
-        bail!("the release of this node has no --dry-run; ask a node that is upgraded");
-    };
+    let plan = plan(client, operation).await?;
     print(format, &plan.reassignments, usize::MAX)?;
     if plan.reassignments.is_empty() {
         output::note(format, "no replica would move");

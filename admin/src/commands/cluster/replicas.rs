@@ -74,7 +74,7 @@ pub(super) async fn replicate(
     if options.dry_run {
         return dry_run(client, format, operation).await;
     }
-    announce(format, moves::plan(client, operation).await?.as_ref())?;
+    announce(format, &moves::plan(client, operation).await?)?;
     let response = client.replicate_topics(request.clone()).await;
     let begun = response.map_err(grpc::to_error)?.into_inner().reassignments;
     if begun.is_empty() {
@@ -132,14 +132,14 @@ pub(super) async fn move_partition(
         return dry_run(client, format, operation).await;
     }
     let plan = moves::plan(client, operation).await?;
-    let before = match plan.as_ref().and_then(|plan| plan.reassignments.first()) {
+    let before = match plan.reassignments.first() {
         Some(planned) => planned.previous_replicas.clone(),
         None => find(client, &request).await.unwrap_or_default().replicas,
     };
     if to.len() < before.len() && !allows_fewer {
         confirm_fewer(&partition, &before, &to)?;
     }
-    announce(format, plan.as_ref())?;
+    announce(format, &plan)?;
     let response = client.move_partition(request.clone()).await;
     response.map_err(grpc::to_error)?;
     let begun = vec![pb::Reassignment {
@@ -226,7 +226,7 @@ pub(super) async fn rebalance(
     if options.dry_run {
         return dry_run(client, format, operation).await;
     }
-    announce(format, moves::plan(client, operation).await?.as_ref())?;
+    announce(format, &moves::plan(client, operation).await?)?;
     let response = client.rebalance(pb::RebalanceRequest {}).await;
     let response = response.map_err(grpc::to_error)?.into_inner();
     let (begun, leaders) = (response.reassignments, response.leader_changes);
@@ -281,7 +281,7 @@ pub(super) async fn remove(
         output::note(format, &note);
         return Ok(());
     }
-    announce(format, moves::plan(client, operation).await?.as_ref())?;
+    announce(format, &moves::plan(client, operation).await?)?;
     let response = client.remove_node(request).await;
     let mut response = response.map_err(grpc::to_error)?.into_inner();
     // After a start, the node is not drained any more, and can get new replicas.

@@ -3,11 +3,10 @@
 use std::collections::BTreeSet;
 
 use admin_client::grpc;
-use anyhow::{anyhow, ensure};
+use anyhow::ensure;
 use output::Format;
 use proto::admin::v1 as pb;
 use serde::Serialize;
-use tonic::Code;
 
 use super::client::Client;
 
@@ -20,16 +19,10 @@ struct UpgradeRow {
 /// Raises the level of the cluster to that of its nodes.
 pub(super) async fn finish(client: &mut Client, format: Format) -> anyhow::Result<()> {
     let response = client.finish_upgrade(pb::FinishUpgradeRequest {}).await;
-    let response = response.map_err(|status| match status.code() {
-        Code::Unimplemented => {
-            anyhow!("the node runs a release without cluster levels; upgrade all nodes first")
-        }
-        _ => grpc::to_error(status),
-    })?;
     let pb::FinishUpgradeResponse {
         level,
         previous_level,
-    } = response.into_inner();
+    } = response.map_err(grpc::to_error)?.into_inner();
     if level == previous_level {
         check_one_version(client).await?;
     }

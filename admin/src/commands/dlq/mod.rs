@@ -43,16 +43,11 @@ type States = pb::GetDeadLetterTopicResponse;
 async fn states(target: &Target, topic: &str) -> anyhow::Result<States> {
     let channel = grpc::connect(&target.admin().await?, Some(TIMEOUT)).await?;
     let mut client = GroupServiceClient::new(channel).max_decoding_message_size(usize::MAX);
-    match client
-        .get_dead_letter_topic(pb::GetDeadLetterTopicRequest {
-            topic: topic.to_owned(),
-        })
-        .await
-    {
-        // An earlier release marks none.
-        Err(status) if status.code() == tonic::Code::Unimplemented => Ok(States::default()),
-        answer => Ok(answer.map_err(grpc::to_error)?.into_inner()),
-    }
+    let request = pb::GetDeadLetterTopicRequest {
+        topic: topic.to_owned(),
+    };
+    let answer = client.get_dead_letter_topic(request).await;
+    Ok(answer.map_err(grpc::to_error)?.into_inner())
 }
 
 /// Returns the states, or else warns: other brokers have no admin API. Fails if the nodes do not know the states now.

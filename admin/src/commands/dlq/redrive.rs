@@ -21,7 +21,6 @@ use super::{
     RedriveArgs, States, TopicReader, dead_letter, letter_at,
     pass::{Offsets, Pass, SharePartition, SourceRecord},
 };
-use crate::commands::group::UPGRADE_ADVICE;
 
 const TIMEOUT: Duration = Duration::from_mins(1);
 /// How long a group may have too many parked records, before the other records are left out.
@@ -212,11 +211,6 @@ async fn send(
                 return;
             }
         };
-        if !answer.marked && counts.redriven == 0 && !has_waited {
-            output::warn(&format!(
-                "the dead letters stay open, so another redrive repeats their records; {UPGRADE_ADVICE}"
-            ));
-        }
         records.drain(..chunk.len());
         let (mut results, mut too_many) = (answer.results(), Vec::new());
         let mut previous = None;

@@ -67,7 +67,7 @@ pub(super) async fn offsets<'a>(
         let warn = |error: &anyhow::Error| {
             output::warn(&format!(
                 "the lag of share groups needs the admin API of ChronosDB: {error:#}"
-            ))
+            ));
         };
         connecting.await.inspect_err(warn).ok()
     } else if groups.is_empty() {

@@ -21,7 +21,6 @@ pub use args::{GroupCommand, SeekArgs, Target};
 pub use control::RecordsArgs;
 use output::Format;
 pub use setup::SetupArgs;
-pub(super) use setup::UPGRADE_ADVICE;
 
 pub(super) async fn run(
     target: &target::Target,

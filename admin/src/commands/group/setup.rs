@@ -26,9 +26,6 @@ use super::{
 };
 use crate::commands::settings::{self, SettingRow};
 
-/// The advice in the error for a node that has no share groups.
-pub(in crate::commands) const UPGRADE_ADVICE: &str =
-    "upgrade all nodes, and run chronosctl cluster finish-upgrade";
 const OFFSET_RESET: &str = "share.auto.offset.reset";
 pub(super) const PAUSED: &str = "chronos.share.paused";
 const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
@@ -158,7 +155,7 @@ pub(super) async fn run(
     let mut rows = settings::read(cluster, wire::GROUP, group).await?;
     ensure!(
         rows.iter().any(|row| row.setting == OFFSET_RESET),
-        "the controller has no share groups; {UPGRADE_ADVICE}"
+        "the controller has no share groups"
     );
     // The broker ignores the reset of an unknown setting, so a misspelled name would seem to work.
     for name in &args.reset {

@@ -146,15 +146,6 @@ fn check_change(old: &pb::ForwardJob, new: &pb::ForwardJobOptions) -> anyhow::Re
     Ok(())
 }
 
-/// Returns an option that a node of an earlier release has dropped from the job.
-fn ignored_option(wanted: &pb::ForwardJobOptions, job: &pb::ForwardJob) -> Option<&'static str> {
-    let (wanted, stored) = (wanted.pull.as_ref()?, pull_options(job)?);
-    if wanted.scheduler_headers && !stored.scheduler_headers {
-        return Some("--scheduler-headers");
-    }
-    (wanted.after_ms != stored.after_ms).then_some("--after")
-}
-
 /// Asks for a job until it `is_started`. Returns why it is not, if a problem lasts or the user interrupts. At first, the job can still
 /// have the report for its `old` options.
 async fn wait_for_start(
@@ -200,22 +191,10 @@ pub(super) async fn run(
         Some(id) => get(client, id).await.ok(),
         None => None,
     };
-    let created =
-        client
-            .create_forward_job(request)
-            .await
-            .map_err(|status| match status.message() {
-                why if why.contains("options.topics") => {
-                    anyhow::anyhow!("the release of the node has no pull jobs; upgrade it")
-                }
-                _ => grpc::to_error(status),
-            });
+    let created = client.create_forward_job(request).await;
     let mut stop = StopRequests::new(false)?;
-    let job = created?.into_inner().job.unwrap_or_default();
-    if let Some(option) = ignored_option(&options, &job) {
-        let why = format!("the release of the node lacks {option}");
-        return undo(client, &job, old, &why).await;
-    }
+    let created = created.map_err(grpc::to_error)?.into_inner();
+    let job = created.job.unwrap_or_default();
     if options.external_worker {
         return Ok(job);
     }

@@ -134,12 +134,6 @@ pub(super) async fn upsert(
         partition: Vec::new(),
         schedule_key: args.schedule_key,
     };
-    let record_key = match args.key {
-        Some(given) => Some(given.into_vec().into()),
-        None => stored_record_key(&mut client, &key).await?,
-    };
-    let has_id =
-        (args.header.iter()).any(|(name, _)| name == admin_client::record_headers::MESSAGE_ID);
     let headers = args.header.into_iter().map(|(key, value)| pb::Header {
         key,
         value: Some(value.into()),
@@ -148,7 +142,7 @@ pub(super) async fn upsert(
         topic: key.topic.clone(),
         schedule_key: key.schedule_key.clone().into_vec().into(),
         recurrence: args.times.into_message(args.start),
-        key: record_key,
+        key: args.key.map(|key| key.into_vec().into()),
         partition: None,
         value: Some(args.value.into_vec().into()),
         headers: headers.collect(),
@@ -157,7 +151,6 @@ pub(super) async fn upsert(
         .upsert_schedule(request)
         .await
         .map_err(grpc::to_error)?;
-    // A node of release 0.3.0 does not say what has happened.
     let effect = Effect::from_name(&stored.get_ref().effect);
     if effect == Some(Effect::Duplicate) {
         output::warn("the upsert is a duplicate: its message id is known, so nothing has changed");
@@ -166,11 +159,6 @@ pub(super) async fn upsert(
         _ if effect == Some(Effect::Ended) => output::warn(HAS_ENDED),
         Ok(found) if found.get_ref().schedules.is_empty() && effect == Some(Effect::Duplicate) => {}
         Err(_) if effect == Some(Effect::Duplicate) => {}
-        Ok(found) if found.get_ref().schedules.is_empty() && has_id && effect.is_none() => {
-            output::warn(
-                "the key holds no schedule: it has ended, or the upsert is a duplicate; chronosctl dedup check shows whether its message id was taken earlier",
-            );
-        }
         Ok(found) if found.get_ref().schedules.is_empty() => output::warn(HAS_ENDED),
         Ok(found) => print(format, &found.into_inner().schedules)?,
         Err(status) => {
@@ -188,22 +176,6 @@ pub(super) async fn upsert(
         }
     }
     Ok(ExitCode::SUCCESS)
-}
-
-/// Returns the record key of a stored schedule, if the user may read it. A node of release 0.2.0 does not look for it, and would create the
-/// schedule again in another partition.
-async fn stored_record_key(
-    client: &mut Client,
-    key: &KeyChoice,
-) -> anyhow::Result<Option<bytes::Bytes>> {
-    let found = match client.get_schedule(request!(GetScheduleRequest, key)).await {
-        Err(status) if status.code() == Code::PermissionDenied => return Ok(None),
-        found => found.map_err(grpc::to_error)?.into_inner().schedules,
-    };
-    let first = found
-        .into_iter()
-        .min_by_key(|held| held.recurrence.is_none());
-    Ok(first.and_then(|held| held.message?.key))
 }
 
 pub(super) async fn change(

@@ -7,7 +7,7 @@ use admin_client::{
     record_headers::{COPIED_ID, MESSAGE_ID},
     time::millis,
 };
-use anyhow::{Context, bail, ensure};
+use anyhow::{Context, ensure};
 use clap::ValueEnum;
 use output::Format;
 use prost::Message;
@@ -21,8 +21,6 @@ use super::{
 
 /// The node keeps the cancels of so many pages in memory, so their removed records are taken from one listing of the source.
 const PAGES_PER_LISTING: usize = 10;
-/// The end of the error with which release 0.3.0 answers an import.
-const UNKNOWN_SOURCE: &str = "set cancelled or held";
 pub(super) const SOURCE_FAILED: &str = "cannot read the source";
 
 /// The treatment of held records whose time has passed.
@@ -348,13 +346,7 @@ impl Copies {
             overdue: self.overdue.into(),
             dry_run: self.is_dry_run,
         };
-        let is_import = matches!(request.source, Some(Source::Imported(_)));
-        let done = match call_retried!(self.client, copy_scheduled_messages, request).await {
-            Err(error) if is_import && error.to_string().contains(UNKNOWN_SOURCE) => {
-                bail!("a node runs release 0.3.0, which cannot import; upgrade it")
-            }
-            done => done?,
-        };
+        let done = call_retried!(self.client, copy_scheduled_messages, request).await?;
         self.is_log_short |= self
             .since_ms
             .is_some_and(|since| since < millis(done.log_start_time.as_ref()));

@@ -45,8 +45,6 @@ struct Export {
     topic: pb::Topic,
     spool: Spool,
     entries: Vec<Entry>,
-    /// Whether a node has ignored the request for ended schedules.
-    lacks_ended: bool,
 }
 
 pub(super) async fn run(channel: &Channel, filter: Filter) -> anyhow::Result<ExitCode> {
@@ -56,7 +54,6 @@ pub(super) async fn run(channel: &Channel, filter: Filter) -> anyhow::Result<Exi
         topic: place::topic(channel, &filter.topic).await?,
         spool: Spool::create()?,
         entries: Vec::new(),
-        lacks_ended: false,
     };
     let mut progress = Progress::begin();
     for partition in place::chosen_partitions(&filter, &export.topic)? {
@@ -86,7 +83,6 @@ impl Export {
         loop {
             let page = call_retried!(self.client, search_scheduled_messages, request).await?;
             ensure!(page.problem.is_empty(), "{}", page.problem);
-            self.lacks_ended |= request.include_ended && !page.includes_ended;
             for found in page.messages {
                 if let Some(held) = self.whole(found).await? {
                     self.add(&held)?;
@@ -150,9 +146,6 @@ impl Export {
         }
         print(&lines);
         output::warn(&format!("exported records: {}", entries.len()));
-        if self.lacks_ended {
-            output::warn("ended schedules are missing, because a node runs release 0.3.0");
-        }
         Ok(ExitCode::SUCCESS)
     }
 }

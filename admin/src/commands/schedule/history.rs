@@ -10,7 +10,6 @@ use anyhow::{Context, bail};
 use output::Format;
 use proto::{admin::v1 as pb, schedule_event};
 use serde::Serialize;
-use tonic::Code;
 
 use super::{
     Client, RecordChoice,
@@ -80,12 +79,8 @@ async fn ask(
     client: &mut Client,
     request: pb::GetScheduleHistoryRequest,
 ) -> anyhow::Result<pb::GetScheduleHistoryResponse> {
-    match client.get_schedule_history(request).await {
-        Err(status) if status.code() == Code::Unimplemented => {
-            Err(grpc::to_error(status)).context("a history needs release 0.4.0 on all nodes")
-        }
-        response => Ok(response.map_err(grpc::to_error)?.into_inner()),
-    }
+    let response = client.get_schedule_history(request).await;
+    Ok(response.map_err(grpc::to_error)?.into_inner())
 }
 
 pub(super) async fn run(

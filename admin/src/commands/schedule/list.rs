@@ -98,7 +98,7 @@ async fn list(
             .await
             {
                 Ok(listed) if listed.problem.is_none() => return Ok(listed),
-                // Pages also work with nodes of an older release, and behind damage. They meet any other error again.
+                // Pages also work behind damage. They meet any other error again.
                 _ => may_search = false,
             }
         }

@@ -63,7 +63,7 @@ pub(super) async fn run(
     let (record, to) = args.record_and_time()?;
     let chosen = Chosen::of(record, channel).await?;
     let request = pb::RescheduleScheduledMessageRequest {
-        name: chosen.name.clone(),
+        name: chosen.name,
         deliver_time: Some(timestamp(to.ms())),
         expected_deliver_time: expected.map(|at| timestamp(at.ms())),
         request_id: String::new(),
@@ -73,8 +73,7 @@ pub(super) async fn run(
     };
     let answer = client.reschedule_scheduled_message(request).await;
     let answer = answer.map_err(grpc::to_error)?.into_inner();
-    let name = known_name(chosen.name, answer.name);
-    moved(client, format, name, answer.deliver_time).await
+    moved(client, format, answer.name, answer.deliver_time).await
 }
 
 pub(super) async fn fire(
@@ -85,7 +84,7 @@ pub(super) async fn fire(
 ) -> anyhow::Result<ExitCode> {
     let chosen = Chosen::of(record, channel).await?;
     let request = pb::DeliverScheduledMessageNowRequest {
-        name: chosen.name.clone(),
+        name: chosen.name,
         request_id: String::new(),
         topic: chosen.topic,
         schedule_key: chosen.schedule_key,
@@ -93,13 +92,7 @@ pub(super) async fn fire(
     };
     let answer = client.deliver_scheduled_message_now(request).await;
     let answer = answer.map_err(grpc::to_error)?.into_inner();
-    let name = known_name(chosen.name, answer.name);
-    moved(client, format, name, answer.deliver_time).await
-}
-
-/// Returns the name of the record. A node of release 0.3.0 returns none, but it takes no key either.
-fn known_name(sent: String, returned: String) -> String {
-    if sent.is_empty() { returned } else { sent }
+    moved(client, format, answer.name, answer.deliver_time).await
 }
 
 /// Prints the result.

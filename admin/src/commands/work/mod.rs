@@ -17,10 +17,9 @@ use tokio::{
     task::JoinSet,
     time::{Instant, sleep, timeout},
 };
-use tonic::{Code, Streaming};
+use tonic::Streaming;
 
 use self::{job::Job, nodes::Nodes};
-use super::group::UPGRADE_ADVICE;
 use crate::stop_requests::StopRequests;
 
 /// The pause before a node that cannot be reached is called again.
@@ -243,9 +242,6 @@ async fn subscribe(
                     warnings::warn(&format!("waiting for the node: {}", grpc::to_error(status)));
                 }
                 sleep(RETRY_AFTER).await;
-            }
-            Err(status) if status.code() == Code::Unimplemented => {
-                bail!("the node has no work queues; {UPGRADE_ADVICE}");
             }
             decided => return Ok(decided.map_err(grpc::to_error)?.into_inner()),
         }

@@ -8,7 +8,7 @@ use futures::future::join_all;
 use metadata::{
     BackupCommand, Command, Image, KnownGeneration, SHARE_GROUP_STATE, TRANSACTION_STATE, Topic,
 };
-use peers::{Kind, Restore, json, level::Level};
+use peers::{Kind, Restore, json};
 use tokio::time::{sleep, timeout};
 use tracing::debug;
 use uuid::Uuid;
@@ -182,9 +182,6 @@ impl Cluster for Arc<Node> {
             !backup.restore_pending,
             "backups wait for chronosctl cluster resume-deliveries after a restore"
         );
-        if image.has_members() {
-            (image.level).require(Level::BACKUPS, format_args!("a backup"))?;
-        }
         let facts = Facts {
             cluster_id: image.cluster_id.clone(),
             life: match image.restore {
@@ -209,13 +206,11 @@ impl Cluster for Arc<Node> {
     }
 
     async fn note(&self, known: KnownGeneration) -> anyhow::Result<()> {
-        if self.metadata.image().has_level(Level::BACKUP_STATE) {
-            let metadata = self.metadata.clone();
-            let command = BackupCommand::NoteGeneration(known);
-            let noted = async move { metadata.propose(Command::Backup(command)).await };
-            // A connection runs where it was opened, and the thread of backups blocks.
-            timeout(STEP_TIMEOUT, self.runtime.spawn(noted)).await???;
-        }
+        let metadata = self.metadata.clone();
+        let command = BackupCommand::NoteGeneration(known);
+        let noted = async move { metadata.propose(Command::Backup(command)).await };
+        // A connection runs where it was opened, and the thread of backups blocks.
+        timeout(STEP_TIMEOUT, self.runtime.spawn(noted)).await???;
         Ok(())
     }
 }

@@ -13,7 +13,10 @@ use replication::{
 };
 use serde::{Deserialize, Serialize};
 
-use crate::controller::decisions::PartitionId;
+use crate::{
+    controller::decisions::PartitionId,
+    upgrade::migration::{MigratingNode, Obstacle},
+};
 
 /// A request to the controller.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -31,9 +34,6 @@ pub(super) enum ControlRequest {
         lost: BTreeSet<PartitionId>,
         /// Partitions of which a power loss may have taken the newest records. The last replica in sync stays: no other has more.
         maybe_shorter: BTreeSet<PartitionId>,
-        /// Partitions whose damaged last batch was cut off. This counts only below [`Level::REPAIRS`], where no logs are compared.
-        #[serde(default)]
-        cut_short: BTreeSet<PartitionId>,
     },
     /// A node refuses connections: its process has ended.
     Refuses {
@@ -114,10 +114,10 @@ impl ControlRequest {
             | Self::Remove(_)
             | Self::SetOffline { .. }
             | Self::ReportLogs { .. }
-            | Self::DescribeQuorum => Level::FIRST,
-            Self::SetLackingIds { .. } => Level::LACKING_IDS,
-            Self::ReportCopiedIds { .. } => Level::COPIED_IDS,
-            Self::ReportDamage { .. } => Level::REPAIRS,
+            | Self::DescribeQuorum
+            | Self::SetLackingIds { .. }
+            | Self::ReportCopiedIds { .. }
+            | Self::ReportDamage { .. } => Level::FLOOR,
         }
     }
 }
@@ -151,6 +151,9 @@ pub(super) struct RegisterNode {
     pub(super) address: String,
     /// The id of the node's metadata log.
     pub(super) raft_id: u64,
+    /// The node's part in a migration; `None` if it knows that the cluster needs none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) migration: Option<MigratingNode>,
 }
 
 /// The controller's response.
@@ -163,6 +166,8 @@ pub(super) enum ControlResponse {
     },
     /// The node may not take part.
     RegistrationRefused(RegistrationRefusal),
+    /// The cluster needs a migration, which is not possible now. Only a [`MigratingNode`] gets this response.
+    NotMigrated(Obstacle),
     /// The result for each proposed ISR, and the version of the metadata that has those that were accepted.
     IsrChanged {
         /// The version.

@@ -8,7 +8,7 @@
 //! [`member`] has the state of this node, [`tasks`] runs it, and [`hand_over`] ends it. [`join`] finds the other nodes through the seeds.
 //! The [`controller`] is the node that leads the metadata log. It applies the rules of the crate `replication` to the metadata.
 //! [`liveness`] decides from the answers to heartbeats whether this node may serve clients. [`replicas`] copies the logs.
-//! [`placement`] decides which nodes get the replicas of new partitions.
+//! [`placement`] decides which nodes get the replicas of new partitions. [`upgrade`] decides whether the level of the cluster can rise.
 //! For operators, [`layout`] plans how replicas move within the [`space`] of disks, [`stop_check`] finds what the stop of a node would interrupt, and [`operator`] asks the controller.
 
 mod client_address;
@@ -31,6 +31,7 @@ pub mod single_node;
 pub mod space;
 pub mod stop_check;
 mod tasks;
+pub mod upgrade;
 
 pub use client_address::ClientAddress;
 pub use client_requests::Election;

@@ -9,7 +9,6 @@ use std::{
 
 use metadata::{Image, Metadata};
 use partition::Registry;
-use peers::level::Level;
 use replication::{
     election::CandidateLog,
     repair::{self, Condition},
@@ -92,8 +91,7 @@ fn damage(image: &Image, registry: &Registry) -> Option<ControlRequest> {
         ))
     });
     let reports: Vec<_> = reports.collect();
-    let has_news = !reports.is_empty() && image.level >= Level::REPAIRS;
-    has_news.then_some(ControlRequest::ReportDamage { node, reports })
+    (!reports.is_empty()).then_some(ControlRequest::ReportDamage { node, reports })
 }
 
 /// Returns a request for the replicas that are about to lack message ids, and for those whose lacking ids have expired.
@@ -119,10 +117,7 @@ pub(super) async fn report_lost_ids(
     image: &Image,
     registry: &Registry,
 ) -> bool {
-    let Some(lacking) = registry
-        .lost_ids(image)
-        .filter(|_| image.level >= Level::LACKING_IDS)
-    else {
+    let Some(lacking) = registry.lost_ids(image) else {
         return true;
     };
     let request = ControlRequest::SetLackingIds {

@@ -13,7 +13,7 @@ use common::units::{NodeId, Offset, PartitionKey};
 use futures::future::BoxFuture;
 use metadata::{Broker, Image, Metadata, NO_MAJORITY};
 use parking_lot::{Mutex, RwLock};
-use peers::{ClusterName, Identity, Kind, Payload, Peers, json};
+use peers::{ClusterName, Identity, Kind, Payload, Peers, json, level::Level};
 use security::tls::Stream;
 use settings::ClusterConfig;
 use tokio::{
@@ -229,8 +229,8 @@ impl ClusterMember {
             process: self.process,
             cluster: self.cluster.read().clone(),
             waits_for: self.waits_for.get(),
-            address: Some(self.address.clone()),
-            seen: Some(self.seen_nodes.ids()),
+            address: self.address.clone(),
+            seen: self.seen_nodes.ids(),
             awaited_nodes: self.awaited_nodes.count(),
             registered: self
                 .state
@@ -255,6 +255,7 @@ impl ClusterMember {
             metadata: metadata.clone(),
             controller: Controller::new(
                 metadata.clone(),
+                Arc::clone(self.peers.identity()),
                 self.config.timeouts,
                 Arc::clone(&self.liveness),
                 Arc::clone(&self.replicas),
@@ -299,7 +300,7 @@ impl ClusterMember {
         let Ok(state) = self.state() else {
             return ControlResponse::NotController;
         };
-        let level = state.metadata.image().level;
+        let level = state.metadata.image().level.max(Level::FLOOR);
         if let Err(refusal) = level.require(request.level(), &request) {
             return ControlResponse::NotAgreed(refusal.to_string());
         }

@@ -70,7 +70,7 @@ impl Handler for ClusterMember {
     }
 
     fn try_handle(&self, caller: Caller, kind: Kind, payload: &[u8]) -> bool {
-        let is_ack = caller.is_member && kind == Kind::CompactAck;
+        let is_ack = caller.is_member && kind == Kind::Ack;
         is_ack && (self.replicas()).is_ok_and(|replicas| replicas.try_handle_ack(payload))
     }
 
@@ -119,16 +119,14 @@ impl Handler for ClusterMember {
                 self.on_heartbeat(&heartbeat);
                 json(&self.answer_heartbeat(heartbeat.node, heartbeat.broker_epoch))
             }
-            Kind::Fetch | Kind::CompactFetch | Kind::PushedFetch => {
-                let encoding = Encoding::of_fetch(kind);
+            Kind::Fetch | Kind::PushedFetch => {
+                let encoding = match kind {
+                    Kind::PushedFetch => Encoding::Pushed,
+                    _ => Encoding::Single,
+                };
                 (self.replicas()?.handle_fetch(encoding, &payload, responder)).await
             }
-            Kind::Ack => self.replicas()?.handle_ack(Encoding::Json, &payload).await,
-            Kind::CompactAck => {
-                self.replicas()?
-                    .handle_ack(Encoding::Compact, &payload)
-                    .await
-            }
+            Kind::Ack => self.replicas()?.handle_ack(&payload).await,
             Kind::MessageIds => Box::pin(self.replicas()?.handle_id_call(&payload)).await,
             Kind::Transaction
             | Kind::ReplayJob

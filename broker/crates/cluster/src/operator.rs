@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use common::units::NodeId;
 use metadata::{Image, Metadata};
-use peers::Levels;
+use peers::{Levels, level::Level};
 use settings::SettingValues;
 
 use crate::{
@@ -68,10 +68,14 @@ impl ClusterMember {
         &self.peers.identity().levels
     }
 
-    /// Chooses the level of a cluster that this node has just formed. `settings` are the shared settings of this node.
-    pub async fn choose_first_level(&self, settings: SettingValues) -> Result<(), String> {
+    /// Chooses the level of a cluster that this node has just formed. `format` is that of its folder, and `settings` are its shared settings.
+    pub async fn choose_first_level(
+        &self,
+        format: Level,
+        settings: SettingValues,
+    ) -> Result<(), String> {
         let controller = &self.state()?.controller;
-        controller.choose_first_level(self.levels(), settings).await
+        controller.choose_first_level(format, settings).await
     }
 
     /// Raises the level of the cluster, if this node is the controller. All nodes of `checked` have that level, and these shared `settings`.
@@ -81,9 +85,7 @@ impl ClusterMember {
         settings: SettingValues,
     ) -> Result<(), String> {
         let controller = &self.state()?.controller;
-        controller
-            .finish_upgrade(checked, self.levels(), settings)
-            .await
+        controller.finish_upgrade(checked, settings).await
     }
 
     /// Removes a node that is stopped and has no replicas from the cluster.

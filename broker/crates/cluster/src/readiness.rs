@@ -26,8 +26,6 @@ pub(super) struct IncompleteLogs {
     lost: watch::Receiver<BTreeSet<PartitionId>>,
     /// They were not synced when the machine lost power.
     maybe_shorter: BTreeSet<PartitionId>,
-    /// Their damaged last batch was cut off.
-    cut_short: BTreeSet<PartitionId>,
 }
 
 impl IncompleteLogs {
@@ -60,7 +58,6 @@ impl ClusterMember {
                 Ok(metadata) => self.lost_unsynced(&metadata.image(), registry),
                 Err(_) => BTreeSet::new(),
             },
-            cut_short: registry.cut_short(),
         }
     }
 
@@ -122,7 +119,6 @@ impl ClusterMember {
                 broker_epoch,
                 lost,
                 maybe_shorter: lacking.maybe_shorter.clone(),
-                cut_short: lacking.cut_short.clone(),
             };
             // Otherwise a move could end as if those logs were in sync, and delete the other replicas.
             let has_reported = match log_reports::failed_logs(&metadata.image(), registry) {
@@ -136,7 +132,6 @@ impl ClusterMember {
                 metadata.applied(version).await;
                 // If the node is fenced later, its logs are as they were.
                 lacking.maybe_shorter.clear();
-                lacking.cut_short.clear();
             } else {
                 tokio::select! {
                     biased;

@@ -141,7 +141,7 @@ mod tests {
     fn image(fenced: NodeId, replicas: Vec<NodeId>) -> Image {
         let mut image = Image::of_three_nodes(&[fenced]);
         image.apply(Command::CreateTopic {
-            level: peers::level::Level::FIRST,
+            header_version: metadata::HeaderVersion::FIRST,
             name: "t".into(),
             topic_id: TopicId::from_u128(1),
             assignments: vec![replicas],

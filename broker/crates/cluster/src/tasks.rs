@@ -1,7 +1,6 @@
 //! The tasks of this node as a member of a cluster, from its start until it stops.
 
 use std::{
-    path::Path,
     sync::{Arc, atomic::Ordering::SeqCst},
     time::Duration,
 };
@@ -12,6 +11,7 @@ use metadata::Metadata;
 use partition::Registry;
 use peers::{self, Identity, Transport};
 use settings::ClusterConfig;
+use storage::data_dir::DataDir;
 use tokio::{net::TcpListener, task::JoinSet};
 use tokio_util::sync::CancellationToken;
 use tracing::{error, info};
@@ -68,10 +68,13 @@ impl ClusterMember {
     }
 
     /// Forms or joins a cluster, and opens the metadata. Waits as long as that takes.
-    pub fn open_metadata<'a>(&'a self, dir: &'a Path) -> BoxFuture<'a, anyhow::Result<Metadata>> {
+    pub fn open_metadata<'a>(
+        &'a self,
+        folder: &'a DataDir,
+    ) -> BoxFuture<'a, anyhow::Result<Metadata>> {
         Box::pin(async move {
-            join::outdated::watch(dir, self.peers.identity())?;
-            let (metadata, file) = join::open(self, dir).await?;
+            join::outdated::watch(folder.path(), self.peers.identity())?;
+            let (metadata, file) = join::open(self, folder).await?;
             *self.file.lock() = Some(file);
             Ok(metadata)
         })

@@ -15,9 +15,6 @@ use crate::{
     topic_search::{Matches, Searched, damaged},
 };
 
-/// The level of a cluster from which all its nodes can search.
-const SEARCH_LEVEL: i32 = 3;
-
 /// Returns the filter that the parameters `topic`, `from`, `to`, `key` and `header` describe.
 pub(crate) fn filter(visit: &Visit) -> Result<pb::ScheduleFilter> {
     let Visit { params, times, .. } = visit;
@@ -155,18 +152,9 @@ impl<'a> HeldSearch<'a> {
     ) -> Result<Self> {
         let mut partitions = None;
         if prefers_log || visit.is_search() {
-            let cluster = visit
-                .api
-                .cluster()
-                .get_cluster(pb::GetClusterRequest {})
-                .await?
-                .into_inner();
-            if visit.matcher()?.is_some()
-                || cluster.level >= SEARCH_LEVEL
-                || cluster.node_count == 1
-            {
-                partitions = Some(visit.topic(&filter.topic).await?.partition_count);
-            }
+            // The error of the node would not name the field of the form.
+            visit.matcher()?;
+            partitions = Some(visit.topic(&filter.topic).await?.partition_count);
         }
         Ok(Self {
             visit,

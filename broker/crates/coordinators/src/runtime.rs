@@ -363,9 +363,7 @@ impl<S: Shard> Coordinator<S> {
         let mut shard = blocking::lock_in_place(&hosted.shard);
         let shard = shard.as_mut().ok_or(CoordinatorError::Loading)?;
         let now = self.now().wall;
-        let appended = hosted
-            .partition
-            .append_marker(producer, marker, false, now)?;
+        let appended = hosted.partition.append_marker(producer, marker, now)?;
         shard.on_marker(producer.id, marker.kind);
         Ok((Arc::clone(&hosted.partition), appended.committed_at))
     }

@@ -35,8 +35,8 @@ const SEARCH_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a search for keys waits for the leaders of other partitions.
 const FIND_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Schedule keys, each with the only partition in which it is sought. Only release 0.3.0 names one.
-type SoughtKeys = Vec<(Vec<u8>, Option<usize>)>;
+/// Schedule keys. Nodes of release 0.4.0 send and require a `null` after each.
+type SoughtKeys = Vec<(Vec<u8>, ())>;
 /// Schedule keys, each with the partition that has its recurring schedule.
 type FoundKeys = Vec<(Vec<u8>, i32)>;
 
@@ -49,9 +49,9 @@ enum Call {
     Demand,
     /// Asks whether one of these partitions of a topic has a recurring schedule.
     HasSchedules(TopicId, Vec<i32>),
-    /// Asks for the [`FoundKeys`] in these partitions of a topic. Needs level 3.
+    /// Asks for the [`FoundKeys`] in these partitions of a topic.
     FindKeys(TopicId, Vec<i32>, SoughtKeys),
-    /// Asks for the records with these schedule keys in the partitions of a topic that the node leads. Needs level 4.
+    /// Asks for the records with these schedule keys in the partitions of a topic that the node leads.
     FindHeld(TopicId, Vec<Vec<u8>>),
 }
 
@@ -95,10 +95,7 @@ pub async fn has_schedules(broker: &Broker, topic: TopicId) -> Result<bool, Stri
     let deadline = Instant::now() + SEARCH_TIMEOUT;
     loop {
         let image = broker.metadata.image();
-        let Some(found) = image
-            .topic_by_id(topic)
-            .filter(|_| image.has_schedule_level())
-        else {
+        let Some(found) = image.topic_by_id(topic) else {
             return Ok(false);
         };
         let answers = leaders(found).into_iter().map(async |node| {
@@ -168,7 +165,7 @@ pub async fn find_elsewhere(
         let lacking = keys
             .iter()
             .filter(|key| matches!(loader.load_keyed(key, true), Ok(None)));
-        lacking.map(|key| (key.to_vec(), None)).collect()
+        lacking.map(|key| (key.to_vec(), ())).collect()
     });
     if keys.is_empty() {
         return (HashMap::new(), None);
@@ -187,7 +184,7 @@ pub async fn find_elsewhere(
         if node == broker.node_id || !image.has_members() {
             return find_keys(broker, topic.id, led, keys.clone()).await;
         }
-        if node == NodeId::NONE || !image.has_copy_level() {
+        if node == NodeId::NONE {
             return Err("a partition has no leader that can be asked".to_owned());
         }
         ask(
@@ -231,9 +228,7 @@ async fn find_keys(
                 continue;
             };
             let mut loader = Loader::new(partition.held());
-            let is_sought =
-                |only: Option<usize>| only.is_none_or(|only| usize::try_from(index) == Ok(only));
-            for (key, _) in keys.iter().filter(|(_, only)| is_sought(*only)) {
+            for (key, ()) in &keys {
                 let held = loader.load_by_key(key).map_err(|e| e.to_string())?;
                 if held.is_some_and(|held| held.repeats()) {
                     found.push((key.clone(), index));
@@ -249,9 +244,7 @@ async fn find_keys(
 pub(crate) async fn find_held(broker: &Broker, topic: TopicId, keys: &[Vec<u8>]) -> Vec<HeldKey> {
     let image = broker.metadata.image();
     let mut found = find_held_here(broker, topic, keys.to_vec()).await;
-    if let Some(of_cluster) =
-        (image.topic_by_id(topic)).filter(|_| image.has_members() && image.has_cancel_level())
-    {
+    if let Some(of_cluster) = image.topic_by_id(topic).filter(|_| image.has_members()) {
         let call = Call::FindHeld(topic, keys.to_vec());
         let others = leaders(of_cluster)
             .into_iter()

@@ -93,9 +93,7 @@ impl DeliveryContext {
         let image = self.store.metadata.image();
         let mut by_leader = BTreeMap::<_, (Vec<_>, Vec<_>)>::new();
         self.each_progress(|group, _, key, progress| {
-            if let Some(leader) = image.leader_of(key)
-                && self.store.has_queue_level()
-            {
+            if let Some(leader) = image.leader_of(key) {
                 by_leader
                     .entry(leader)
                     .or_default()

@@ -69,8 +69,7 @@ impl DeliveryContext {
         }
         let config = self.config.get().groups.share;
         let image = self.store.metadata.image();
-        let has_letters = self.store.has_queue_level()
-            && image.topics.values().any(|topic| takes_dead_letters(topic));
+        let has_letters = image.topics.values().any(|topic| takes_dead_letters(topic));
         let mut redriven = None;
         if has_letters {
             redriven = Some(self.store.redriven(None).await.unwrap_or_default());

@@ -57,7 +57,6 @@ impl StateStore {
             .keys()
             .filter(|node| **node != self.registry.node_id() && image.is_live(**node));
         let calls = others.map(|node| async move {
-            self.has_queue_level().then_some(())?;
             timeout(
                 FETCH_TIMEOUT,
                 self.call_node(*node, Kind::ShareQuery, query),
@@ -72,10 +71,6 @@ impl StateStore {
 
     /// Returns the redriven dead letters of one topic, or of all.
     pub async fn redriven(&self, topic: Option<TopicId>) -> Result<LetterSet, Kafka> {
-        let mut all = LetterSet::default();
-        if !self.has_queue_level() {
-            return Ok(all);
-        }
         let (sets, is_complete) = self
             .of_all_shards(
                 Kind::ShareQuery,
@@ -83,6 +78,7 @@ impl StateStore {
                 self.redriven_here(topic),
             )
             .await;
+        let mut all = LetterSet::default();
         for (block, bits) in sets.iter().flat_map(|set| &set.blocks) {
             all.merge(*block, bits);
         }

@@ -23,7 +23,7 @@ const RETENTION_MARGIN_MS: i64 = 600_000;
 pub struct Redrive {
     /// The records.
     pub records: Vec<RedriveRecord>,
-    /// The partition of their dead letters. It needs level 3; without it, none is read or marked.
+    /// The partition of their dead letters. Without it, none is read or marked.
     pub letters: Option<PartitionKey>,
     /// Whether dead letters count that are already redriven.
     pub repeats: bool,

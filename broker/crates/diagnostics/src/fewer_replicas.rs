@@ -68,7 +68,7 @@ mod tests {
         let topic = Topic {
             forgot_ended: None,
             grown_ms: None,
-            level: peers::level::Level::FIRST,
+            header_version: metadata::HeaderVersion::FIRST,
             name: "t".into(),
             id: TopicId::from_u128(1),
             partitions: vec![partition],

@@ -20,7 +20,6 @@ use common::units::NodeId;
 use data_plane::Broker;
 use metadata::JobState;
 use partition::{Offline, Partition};
-use peers::level::Level;
 use serde::{Deserialize, Serialize};
 
 pub use self::{
@@ -179,7 +178,7 @@ pub fn problems(broker: &Broker) -> Vec<Problem> {
             Reason::ForwardJobWaits
         };
         found.extend(waits.map(|why| problem(reason, id, why)));
-        if status.has_new_dead_letters && broker.metadata.image().has_level(Level::JOB_REQUESTS) {
+        if status.has_new_dead_letters {
             let why = format!(
                 "refused records become dead letters, of which {} are open; see chronosctl {} status",
                 status.open_dead_letters(),
@@ -188,20 +187,18 @@ pub fn problems(broker: &Broker) -> Vec<Problem> {
             found.push(problem(Reason::JobDeadLetters, id, why));
         }
     }
-    if broker.share_state().has_queue_level() {
-        for (group, partition, parked) in broker.shares.context.problems() {
-            let reason = if parked.names_key() {
-                Reason::ShareGroupFull
-            } else {
-                Reason::DeadLettersWait
-            };
-            let why = format!(
-                "share group {}: {}",
-                group.escape_debug(),
-                parked.problem.unwrap_or_default()
-            );
-            found.push(problem(reason, partition, why));
-        }
+    for (group, partition, parked) in broker.shares.context.problems() {
+        let reason = if parked.names_key() {
+            Reason::ShareGroupFull
+        } else {
+            Reason::DeadLettersWait
+        };
+        let why = format!(
+            "share group {}: {}",
+            group.escape_debug(),
+            parked.problem.unwrap_or_default()
+        );
+        found.push(problem(reason, partition, why));
     }
     found.extend(late_backup(broker));
     truncate(&mut found);
@@ -229,11 +226,7 @@ fn late_backup(broker: &Broker) -> Option<Problem> {
         .problem
         .unwrap_or_else(|| "a round is under way".into());
     let why = format!("the backup {point}: {cause}");
-    broker
-        .metadata
-        .image()
-        .has_level(Level::BACKUPS)
-        .then(|| problem(Reason::BackupLate, "", why))
+    Some(problem(Reason::BackupLate, "", why))
 }
 
 /// Returns for how many milliseconds the first held record has been due, if that is too long. Records may wait for the limit of their topic.

@@ -6,7 +6,10 @@ use std::{
 };
 
 use bytes::Bytes;
-use cluster::{ClockVerdict, ComparisonNeeded, LinkReport, PartitionId, ReplicaBehind};
+use cluster::{
+    ClockVerdict, ComparisonNeeded, LinkReport, PartitionId, ReplicaBehind,
+    upgrade::ComparedSettings,
+};
 use common::units::{NodeId, Offset, TopicId};
 use data_plane::Broker;
 use futures::future::join_all;
@@ -15,7 +18,6 @@ use partition::Partition;
 use peers::{CallError, Kind, Payload, json, level::Level};
 use scheduler::Agreement;
 use serde::{Deserialize, Serialize};
-use settings::SettingValues;
 use telemetry::{Census, Rates, Usage, VisibleEnds};
 
 use super::health::{self, Certificate, HeaderFaults, KeySample, MisplacedKeys, Problem};
@@ -69,16 +71,15 @@ pub struct NodeReport {
     pub behind: Vec<ReplicaBehind>,
     /// The partitions that this node leads, and of which too few replicas keep up.
     pub stalled: BTreeSet<PartitionId>,
-    /// Whether the release of the node can read users, ACLs and quotas in the metadata.
+    /// Always true. A node of release 0.4.0 changes users, ACLs and quotas only if all others report this.
     pub knows_access: bool,
     /// The links of the node to the others.
     pub links: LinkReport,
     /// The level of the node's release.
     pub level: Level,
-    /// The defaults of topics in the node's settings file. Releases of the first level send none.
-    pub shared_settings: SettingValues,
-    /// The settings that each node uses by itself, and that should be the same on all. Releases of the first level send none.
-    pub own_settings: SettingValues,
+    /// The settings that should be the same on all nodes.
+    #[serde(flatten)]
+    pub settings: ComparedSettings,
     /// The forward job that the settings of the node define.
     pub forward_job: Option<String>,
     /// The pull job that the settings of the node define.
@@ -86,7 +87,7 @@ pub struct NodeReport {
     pub pull_job: Option<String>,
     /// Hashes of the first schedule keys in the partitions that the node leads.
     pub key_samples: Vec<KeySample>,
-    /// The rates of the partitions that the node leads. Earlier releases send none.
+    /// The rates of the partitions that the node leads.
     pub rates: Option<Rates>,
     /// Whether the node delivers no held records.
     pub deliveries_paused: bool,
@@ -124,10 +125,6 @@ pub fn own(broker: &Broker) -> NodeReport {
     let logs = broker.registry.logs();
     let log_bytes: u64 = logs.iter().map(|(log, ..)| log.size_bytes()).sum();
     let member = broker.member.as_ref();
-    let file = broker.config.of_file();
-    let mut own_settings = file.own_values();
-    let zones = broker.config.get().zones.version().to_owned();
-    own_settings.insert("time zone data".to_owned(), zones);
     let verdict = member.map(|member| member.clock().verdict());
     NodeReport {
         key_samples: health::sample_keys(&broker.metadata.image(), &all, broker.now()),
@@ -157,8 +154,7 @@ pub fn own(broker: &Broker) -> NodeReport {
             && all.iter().all(|p| p.is_paused()),
         links: member.map_or_default(|member| member.link_report()),
         level: Level::LATEST,
-        shared_settings: file.shared_values(),
-        own_settings,
+        settings: ComparedSettings::of(&broker.config),
         pull_job: (broker.config.get().pull_job.as_ref()).map(|(id, _)| id.clone()),
         forward_job: (broker.config.get().forward.job.as_ref()).map(|(id, _)| id.clone()),
         problems: health::problems(broker),
@@ -244,7 +240,6 @@ async fn numbers(
         .await
         .into_iter()
         .flatten();
-    // An earlier release answers with its report.
     let numbers = answers
         .flat_map(|answer| serde_json::from_slice::<PartitionValues>(&answer).unwrap_or_default());
     let numbers = numbers.chain(values_of_led_partitions(broker, request));

@@ -131,7 +131,7 @@ pub(super) async fn redrive(
         })
         .collect();
     let mut letters = None;
-    if !request.dead_letter_topic.is_empty() && broker.share_state().has_queue_level() {
+    if !request.dead_letter_topic.is_empty() {
         let key = PartitionKey {
             topic: id_of(broker, &request.dead_letter_topic)?,
             index: request.dead_letter_partition,

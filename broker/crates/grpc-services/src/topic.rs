@@ -355,7 +355,7 @@ impl TopicService for Service {
         let asked = pb::ListTopicsRequest {
             page_size: 0,
             page_token: String::new(),
-            // Nodes of earlier releases drop this field, and must accept the token.
+            // A token is valid with and without rates.
             with_rates: false,
             ..request.clone()
         };

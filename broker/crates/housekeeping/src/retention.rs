@@ -4,7 +4,6 @@ use std::{sync::Arc, time::Duration};
 
 use data_plane::Broker;
 use metadata::{BackupCommand, Command};
-use peers::level::Level;
 use storage::log::NeededRecords;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -77,7 +76,6 @@ pub(crate) async fn apply(broker: &Arc<Broker>) {
 async fn end_pause(broker: &Broker) {
     let image = broker.metadata.image();
     if image.backup.is_paused()
-        && image.has_level(Level::BACKUP_STATE)
         && broker.metadata.is_leader()
         && let Some(now) = broker.clock.expiry_time()
     {

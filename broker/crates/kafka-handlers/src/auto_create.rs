@@ -16,8 +16,8 @@ use data_plane::{
     auth::Caller,
 };
 use kafka_compat::protocol::messages::BrokerId;
-use metadata::{Command, Image, Outcome, SHARE_GROUP_STATE};
-use settings::{DEFAULT_REPLICAS, Layer, MIN_INSYNC};
+use metadata::{Command, HeaderVersion, Image, Outcome, SHARE_GROUP_STATE};
+use settings::{DEFAULT_REPLICAS, Layer};
 
 use super::{
     topic_changes::{self, Deadline, TopicChange},
@@ -277,22 +277,6 @@ pub(super) fn check_files(
     reserved.map_err(topic_changes::too_many_partitions)
 }
 
-/// Returns the `min.insync.replicas` that a topic with so many replicas gets in a cluster that does not share its settings. `None` if it needs no value
-/// of its own.
-pub fn min_insync(broker: &Broker, replicas: usize) -> Option<String> {
-    let config = broker.config.get();
-    // The leader and the controller must use the same value, and the settings files of nodes can differ.
-    let value = match config.text(MIN_INSYNC) {
-        (value, Layer::File | Layer::Env | Layer::Flag) => Some(value),
-        // A record is acked when two nodes have it, so that one can be lost.
-        (_, Layer::Default) if replicas >= REPLICAS => Some("2"),
-        _ => None,
-    };
-    let image = broker.metadata.image();
-    let value = value.filter(|_| image.has_members() && !image.shares_settings());
-    value.map(ToOwned::to_owned)
-}
-
 /// Creates a topic without checks. Returns when its partitions are open.
 pub(super) async fn create(broker: &Broker, wish: Wish) -> Result<(), Refused> {
     let name = wish.name.clone();
@@ -313,9 +297,6 @@ fn command(broker: &Broker, topic_id: TopicId, wish: Wish) -> Command {
         replication_factor,
     };
     let mut configs = wish.configs;
-    if let Some(value) = min_insync(broker, replication_factor) {
-        configs.entry(MIN_INSYNC.into()).or_insert(value);
-    }
     let assignments = wish.assignments.unwrap_or_else(|| place(broker, new));
     if wish.name == SHARE_GROUP_STATE {
         // A client can create the topic, too, for example by reading it.
@@ -333,7 +314,7 @@ fn command(broker: &Broker, topic_id: TopicId, wish: Wish) -> Command {
             topic_id,
             assignments,
             configs,
-            level: broker.metadata.image().level_of_new_topic(),
+            header_version: HeaderVersion::LATEST,
         }
     }
 }

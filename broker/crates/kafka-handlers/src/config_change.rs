@@ -9,13 +9,9 @@ use data_plane::{
     auth::Caller,
 };
 use kafka_compat::protocol::protocol::StrBytes;
-use metadata::{Command, Image, Outcome, Topic, alter};
-use peers::level::{Level, LevelTooLow};
+use metadata::{Command, Outcome, Topic, alter};
 use security::acl::{Operation, Resource};
-use settings::{
-    COPY_RATE, Config, DELIVERIES_PAUSED, FOLLOWER_RATE, Kind, LEADER_RATE, find_key, nearest,
-    share_groups::DEAD_LETTER_ENABLE, topic_config,
-};
+use settings::{Config, Kind, find_key, nearest, topic_config};
 
 use super::{
     authorized, auto_create::Refused, broker_logger, client_metrics_config, dead_letter_config,
@@ -39,36 +35,6 @@ fn size(settings: &BTreeMap<String, String>) -> usize {
         .iter()
         .map(|(name, value)| name.len() + value.len())
         .sum()
-}
-
-/// Refuses settings of a topic that nodes of an earlier release would ignore.
-pub(super) fn check_level(
-    of_topic: &BTreeMap<String, String>,
-    image: &Image,
-) -> Result<(), Refused> {
-    let refused = |why: LevelTooLow| (Kafka::InvalidConfig, why.to_string());
-    if of_topic.contains_key(DEAD_LETTER_ENABLE) {
-        image.allow_share_groups().map_err(refused)?;
-    }
-    for (name, level) in [
-        (topic_config::MAX_DELIVERIES, Level::SCHEDULES),
-        (topic_config::COPIED_HEADERS, Level::COPIED_HEADERS),
-        (topic_config::INVALID_HEADERS, Level::COPIED_HEADERS),
-        (topic_config::LOST_IDS, Level::COPIED_IDS),
-        (topic_config::PARTITIONER, Level::SCHEDULE_SETTINGS),
-        (topic_config::ENDED_SCHEDULES, Level::SCHEDULE_SETTINGS),
-        (
-            common::record_defaults::DELAY_SETTING,
-            Level::RECORD_DEFAULTS,
-        ),
-        (common::record_defaults::KEY_SETTING, Level::RECORD_DEFAULTS),
-    ] {
-        if of_topic.contains_key(name) && image.has_members() {
-            let allowed = image.level.require(level, format_args!("{name}"));
-            allowed.map_err(refused)?;
-        }
-    }
-    Ok(())
 }
 
 /// Fails if the settings of a resource are too large for the metadata.
@@ -251,14 +217,12 @@ impl Target {
         match self {
             Self::Topic(_) => {
                 let after = self.own_after(broker, changes);
-                check_level(&after, &broker.metadata.image())?;
                 let is_changed = |name: &str| changes.contains_key(name);
                 topic_config::validate_changed(&after, is_changed, &broker.config.get())
                     .map_err(|why| (Kafka::InvalidConfig, why))
             }
             Self::Broker(name) => {
                 check_broker(changes)?;
-                check_broker_level(changes, &broker.metadata.image())?;
                 // A value that conflicts with other settings would keep the node from applying any setting.
                 let mut changed = broker.metadata.image().broker_configs.clone();
                 changed.insert(name.clone(), self.own_after(broker, changes));
@@ -266,30 +230,15 @@ impl Target {
                 let holds = broker.config.check(&changed, &names);
                 holds.map_err(|why| (Kafka::InvalidRequest, why.to_string()))
             }
-            Self::Group(_) => group_config::check(
-                &self.own_after(broker, changes),
-                &broker.config.get(),
-                &broker.metadata.image(),
-            ),
+            Self::Group(_) => {
+                group_config::check(&self.own_after(broker, changes), &broker.config.get())
+            }
             Self::ClientMetrics(_) => {
                 client_metrics_config::check(&self.own_after(broker, changes))
             }
             Self::Loggers => broker_logger::check(changes),
         }
     }
-}
-
-/// Refuses settings of brokers that nodes of an earlier release would ignore.
-fn check_broker_level(changes: &Changes, image: &Image) -> Result<(), Refused> {
-    let mut names = [COPY_RATE, LEADER_RATE, FOLLOWER_RATE, DELIVERIES_PAUSED].into_iter();
-    let set = names.find(|name| changes.get(*name).is_some_and(Option::is_some));
-    let Some(name) = set.filter(|_| image.has_members()) else {
-        return Ok(());
-    };
-    let allowed = image
-        .level
-        .require(Level::MAINTENANCE, format_args!("{name}"));
-    allowed.map_err(|why| (Kafka::InvalidConfig, why.to_string()))
 }
 
 fn check_broker(changes: &Changes) -> Result<(), Refused> {

@@ -188,7 +188,6 @@ fn configs(broker: &Broker, asked: &CreatableTopic) -> Result<BTreeMap<String, S
         configs.insert(config.name.to_string(), value.to_string());
     }
     super::config_change::check_size(&configs)?;
-    super::config_change::check_level(&configs, &broker.metadata.image())?;
     topic_config::validate(&configs, &broker.config.get())
         .map_err(|why| (Kafka::InvalidConfig, why))?;
     Ok(configs)

@@ -6,8 +6,6 @@
 use std::collections::BTreeMap;
 
 use data_plane::api::error_code::Kafka;
-use metadata::Image;
-use peers::level::Level;
 use settings::{
     Config, ConfigEntry, Synonym,
     consumer_groups::{ASSIGNMENT_INTERVAL, HEARTBEAT_INTERVAL, SESSION_TIMEOUT},
@@ -65,28 +63,13 @@ pub(super) fn describe(own: &BTreeMap<String, String>, config: &Config) -> Vec<C
 }
 
 /// Checks the settings of a group.
-pub(super) fn check(
-    own: &BTreeMap<String, String>,
-    config: &Config,
-    image: &Image,
-) -> Result<(), Refused> {
+pub(super) fn check(own: &BTreeMap<String, String>, config: &Config) -> Result<(), Refused> {
     let invalid = |why: String| (Kafka::InvalidConfig, why);
     for (name, value) in own
         .iter()
         .filter(|(name, _)| *name != delivery::DEAD_LETTER_OWNER)
     {
         check_value(name, value, config).map_err(invalid)?;
-        if share_groups::OF_LEVEL_3.contains(&name.as_str()) && !image.has_level(Level::WORK_QUEUES)
-        {
-            return Err(invalid(format!(
-                "{name} needs level 3 of the cluster; upgrade all nodes, and run chronosctl cluster finish-upgrade"
-            )));
-        }
-        if !name.starts_with("consumer.") {
-            image
-                .allow_share_groups()
-                .map_err(|why| invalid(why.to_string()))?;
-        }
     }
     let number = |name: &str| {
         let own = own.get(name).map(|value| value.trim());

@@ -89,7 +89,7 @@ mod txn_offset_commit;
 mod update_features;
 mod write_txn_markers;
 
-pub use auto_create::{PARTITIONS_MAX, min_insync};
+pub use auto_create::PARTITIONS_MAX;
 pub use change_access::change_access;
 pub use config_change::{ALL_SETTINGS_BYTES_MAX, SETTINGS_BYTES_MAX};
 pub use topic_changes::PROPOSALS_MAX;

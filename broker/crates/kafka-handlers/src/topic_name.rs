@@ -74,7 +74,7 @@ mod tests {
     use common::units::NodeId;
 
     use common::units::TopicId;
-    use metadata::Command;
+    use metadata::{Command, HeaderVersion};
 
     use super::*;
 
@@ -86,7 +86,7 @@ mod tests {
             topic_id: TopicId::from_u128(1),
             assignments: vec![vec![NodeId(1)]],
             configs: [].into(),
-            level: image.level_of_new_topic(),
+            header_version: HeaderVersion::LATEST,
         });
         let mut collisions = Collisions::new(Arc::new(image));
         assert_eq!(collisions.find("a_b.c"), Some("a.b_c"));

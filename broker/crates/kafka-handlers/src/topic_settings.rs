@@ -11,7 +11,7 @@ pub fn describe_topic(broker: &Broker, topic: &Topic) -> Vec<ConfigEntry> {
     let replicas = topic.partitions.iter().map(PartitionState::replica_count);
     let mut entries = describe(broker, &topic.configs, replicas.min().unwrap_or(1));
     // These defaults depend on the topic. As values of its own, tools would copy them to other clusters, or remove them.
-    let forgets_ended = !(topic.remembers_ended() && broker.metadata.image().has_copy_level());
+    let forgets_ended = !topic.remembers_ended();
     for (name, applies, value) in [
         (
             topic_config::COPIED_HEADERS,

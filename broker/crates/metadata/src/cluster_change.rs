@@ -6,7 +6,6 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use common::units::{NodeId, TopicId};
-use peers::level::Level;
 use replication::{
     lacking_ids::free_lost_ids,
     partition::{ConfiguredPartition, NodeState, Nodes, PartitionState},
@@ -200,12 +199,6 @@ impl Image {
         assignments.into_iter().map(new).collect()
     }
 
-    /// Returns whether another replica would take over if that of `node` turned out to be damaged.
-    pub fn has_other_copy(&self, partition: &PartitionState, node: NodeId) -> bool {
-        let is_undamaged = |other: &NodeId| *other != node && !partition.damaged.contains(other);
-        self.level >= Level::REPAIRS && partition.isr.iter().any(is_undamaged)
-    }
-
     /// Returns the replicas that clients see as in sync.
     pub fn live_isr(&self, partition: &PartitionState) -> Vec<NodeId> {
         partition.in_sync(&self.nodes())
@@ -222,7 +215,7 @@ impl Image {
         self.brokers.values().any(|broker| broker.member.is_some())
     }
 
-    /// Frees the message ids that no replica has. Below [`Level::COPIED_IDS`] they were free, and an upgrade must not stop producers.
+    /// Frees the message ids that no replica has. Below level 3 they were free, and an upgrade must not stop producers.
     pub(super) fn free_lost_ids(&mut self) {
         for topic in self.topics.values_mut() {
             Arc::make_mut(topic)
@@ -238,7 +231,6 @@ impl Image {
             state: partition.clone(),
             min_insync_replicas: self
                 .min_insync_replicas(&topic.configs, partition.replica_count()),
-            copies_ids: self.has_level(Level::COPIED_IDS),
         }
     }
 }
@@ -251,6 +243,13 @@ fn is_drained(broker: &Broker) -> bool {
 impl Image {
     /// Returns the metadata of three nodes, of which some are lost. The broker epoch of each is its id.
     pub fn of_three_nodes(lost: &[NodeId]) -> Self {
+        let mut image = Self::of_three_nodes_at_first_level(lost);
+        image.level = peers::level::Level::FLOOR;
+        image
+    }
+
+    /// Returns such metadata as release 0.1.0 has stored it.
+    pub fn of_three_nodes_at_first_level(lost: &[NodeId]) -> Self {
         let broker = |id: NodeId| Broker {
             host: format!("h{id}"),
             port: 9092,
@@ -302,7 +301,7 @@ mod tests {
         let mut image = Image::default();
         let topic_id = TopicId::from_u128(1);
         image.apply(Command::CreateTopic {
-            level: Level::FIRST,
+            header_version: crate::HeaderVersion::FIRST,
             name: "t".into(),
             topic_id,
             assignments: vec![vec![NodeId(1), NodeId(2)]],

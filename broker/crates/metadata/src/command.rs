@@ -12,6 +12,7 @@ use crate::{
     access::AccessCommand,
     bridge_job::BridgeCommand,
     cluster_change::{ClusterChange, Endpoints},
+    header_version::HeaderVersion,
     replay_job::JobCommand,
 };
 
@@ -48,9 +49,13 @@ pub enum Command {
         assignments: Vec<Vec<NodeId>>,
         /// The settings that differ from the defaults.
         configs: BTreeMap<String, String>,
-        /// See [`Topic::level`](crate::Topic::level).
-        #[serde(default, skip_serializing_if = "Level::is_first")]
-        level: Level,
+        /// The rules by which the topic treats headers.
+        #[serde(
+            default,
+            rename = "level",
+            skip_serializing_if = "HeaderVersion::is_first"
+        )]
+        header_version: HeaderVersion,
     },
     /// Creates the internal topic of share groups.
     CreateShareStateTopic {
@@ -84,7 +89,7 @@ pub enum Command {
         /// field.
         #[serde(default)]
         existing: Option<usize>,
-        /// The time of the request, in epoch milliseconds. Releases before 0.4.0 drop this field.
+        /// The time of the request, in epoch milliseconds. Logs of releases before 0.4.0 lack this field.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         time_ms: Option<i64>,
     },
@@ -120,7 +125,7 @@ pub enum Command {
     AllocateProducerIds {
         /// The number of ids.
         count: i64,
-        /// The lowest id of the block. It is set from [`Level::TIMED_IDS`] on.
+        /// The lowest id of the block. Logs of clusters below level 3 lack this field.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         not_below: Option<i64>,
     },
@@ -168,28 +173,7 @@ impl Command {
     /// Returns the level from which on all nodes can apply the command.
     pub(super) fn level(&self) -> Level {
         match self {
-            Self::BridgeJob(BridgeCommand::Request { .. }) => Level::JOB_REQUESTS,
-            Self::BridgeJob(BridgeCommand::Create { job } | BridgeCommand::Define { job })
-                if job.options.option_of_level_4().is_some() =>
-            {
-                Level::JOB_REQUESTS
-            }
-            Self::BridgeJob(BridgeCommand::Create { job } | BridgeCommand::Define { job })
-                if job
-                    .options
-                    .pull
-                    .as_ref()
-                    .is_some_and(settings::PullOptions::waits) =>
-            {
-                Level::INBOX_WAITS
-            }
-            Self::BridgeJob(BridgeCommand::Create { job } | BridgeCommand::Define { job })
-                if job.options.pull.is_some() =>
-            {
-                Level::PULL_JOBS
-            }
-            Self::SavePullState { .. } => Level::PULL_JOBS,
-            Self::Backup(_) => Level::BACKUP_STATE,
+            Self::RaiseLevel { level, .. } => *level,
             Self::InitCluster { .. }
             | Self::RegisterBroker { .. }
             | Self::DeleteTopic { .. }
@@ -213,6 +197,7 @@ impl Command {
                 | BridgeCommand::Define { .. }
                 | BridgeCommand::SetPaused { .. }
                 | BridgeCommand::Advance { .. }
+                | BridgeCommand::Request { .. }
                 | BridgeCommand::Remove { .. },
             )
             | Self::Access(
@@ -221,11 +206,12 @@ impl Command {
                 | AccessCommand::CreateAcls { .. }
                 | AccessCommand::DeleteAcls(_)
                 | AccessCommand::AlterQuotas(_),
-            ) => Level::FIRST,
-            Self::CreateShareStateTopic { .. } => Level::SHARE_GROUPS,
-            Self::RaiseLevel { level, .. } => *level,
-            Self::KeepEndedRule { .. } => Level::SCHEDULE_SETTINGS,
-            Self::DeclareSettings { .. } => Level::SHARED_SETTINGS,
+            )
+            | Self::SavePullState { .. }
+            | Self::Backup(_)
+            | Self::CreateShareStateTopic { .. }
+            | Self::KeepEndedRule { .. }
+            | Self::DeclareSettings { .. } => Level::FLOOR,
         }
     }
 }

@@ -18,6 +18,7 @@ use crate::{
     bridge_job::{BridgeCommand, BridgeJob},
     cluster_change::Broker,
     command::Command,
+    header_version::HeaderVersion,
     internal_topics::{SHARE_GROUP_STATE, is_internal},
     outcome::Outcome,
     pull_state::PullState,
@@ -72,14 +73,14 @@ pub struct Image {
     /// The users, ACLs and quotas.
     #[serde(default, skip_serializing_if = "Access::is_unused")]
     pub access: Arc<Access>,
-    /// The level of the cluster.
+    /// The level of the cluster. A node that runs alone keeps the first level, and uses all features.
     #[serde(
         default,
         skip_serializing_if = "Level::is_first",
         deserialize_with = "Level::deserialize_supported"
     )]
     pub level: Level,
-    /// The settings that all nodes use. Empty below [`Level::SHARED_SETTINGS`].
+    /// The settings that all nodes use. Empty on a node that runs alone.
     #[serde(default, skip_serializing_if = "SharedSettings::is_empty")]
     pub shared_settings: Arc<SharedSettings>,
     /// The names of `topics` by id. Derived, not stored.
@@ -100,10 +101,14 @@ pub struct Topic {
     pub configs: BTreeMap<String, String>,
     /// Whether the broker keeps its own state in this topic.
     pub internal: bool,
-    /// The level by whose rules the topic treats headers: [`Level::COPIED_HEADERS`] if all nodes had that level at its creation, else the first.
-    #[serde(default, skip_serializing_if = "Level::is_first")]
-    pub level: Level,
-    /// Whether the topic forgot ended schedules before its upgrade to [`Level::SCHEDULE_SETTINGS`]. Only topics of the first level have this.
+    /// The rules by which the topic treats headers.
+    #[serde(
+        default,
+        rename = "level",
+        skip_serializing_if = "HeaderVersion::is_first"
+    )]
+    pub header_version: HeaderVersion,
+    /// Whether the topic forgot ended schedules before its upgrade to level 4. Only topics with [`HeaderVersion::FIRST`] have this.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub forgot_ended: Option<bool>,
     /// When partitions were last added, in epoch milliseconds.
@@ -112,7 +117,7 @@ pub struct Topic {
 }
 
 impl Topic {
-    /// Returns whether the topic remembers ended schedules, if the level of the cluster allows that.
+    /// Returns whether the topic remembers ended schedules.
     pub fn remembers_ended(&self) -> bool {
         let own = self.configs.get(ENDED_SCHEDULES);
         own.map_or(self.forgot_ended != Some(true), |value| {
@@ -122,12 +127,12 @@ impl Topic {
 
     /// Returns whether release 0.2.0 may have been the last to serve the topic, and no upgrade has noted that.
     pub fn lacks_ended_rule(&self) -> bool {
-        self.level < Level::COPIED_HEADERS && !self.internal && self.forgot_ended.is_none()
+        self.header_version.is_first() && !self.internal && self.forgot_ended.is_none()
     }
 
     /// Returns how the topic treats the headers of produced records.
     pub fn header_rules(&self) -> HeaderRules {
-        let is_earlier = self.level < Level::COPIED_HEADERS;
+        let is_earlier = self.header_version.is_first();
         let own = self.configs.get(COPIED_HEADERS);
         HeaderRules {
             obeys_copies: own.map_or(is_earlier, |value| value.trim() == "obey"),
@@ -193,62 +198,13 @@ impl Image {
         command.apply(&mut self.bridge_jobs)
     }
 
-    /// Fails if the level of the cluster does not allow a command.
+    /// Fails if the level of the cluster does not allow a command. A node that runs alone has all features.
     pub(super) fn check_level(&self, command: &Command) -> Result<(), LevelTooLow> {
-        if matches!(command, Command::CreateShareStateTopic { .. }) {
-            return self.allow_share_groups();
-        }
-        if !self.has_members()
-            && matches!(
-                command,
-                Command::BridgeJob(_)
-                    | Command::SavePullState { .. }
-                    | Command::KeepEndedRule { .. }
-                    | Command::Backup(_)
-            )
-        {
-            return Ok(());
-        }
-        self.level
-            .require(command.level(), format_args!("the change '{command}'"))
-    }
-
-    /// Fails if the level of the cluster does not allow share groups. A node that runs alone has them at any level.
-    pub fn allow_share_groups(&self) -> Result<(), LevelTooLow> {
         if !self.has_members() {
             return Ok(());
         }
         self.level
-            .require(Level::SHARE_GROUPS, format_args!("a share group"))
-    }
-
-    /// Returns whether the level of the cluster allows recurring schedules, and the control of bursts. A node that runs alone has them at any level.
-    pub fn has_schedule_level(&self) -> bool {
-        self.level >= Level::SCHEDULES || !self.has_members()
-    }
-
-    /// Returns whether all nodes know copied headers and records that are set aside. A node that runs alone knows them at any level.
-    pub fn has_copy_level(&self) -> bool {
-        self.has_level(Level::COPIED_HEADERS)
-    }
-
-    /// Returns whether all nodes have [`Level::CANCELS`].
-    pub fn has_cancel_level(&self) -> bool {
-        self.has_level(Level::CANCELS)
-    }
-
-    /// Returns whether all nodes have a level. A node that runs alone has each.
-    pub fn has_level(&self, level: Level) -> bool {
-        self.level >= level || !self.has_members()
-    }
-
-    /// Returns the [level](Topic::level) of a new topic.
-    pub fn level_of_new_topic(&self) -> Level {
-        if self.has_copy_level() {
-            Level::COPIED_HEADERS
-        } else {
-            Level::FIRST
-        }
+            .require(command.level(), format_args!("the change '{command}'"))
     }
 
     /// Returns why share groups cannot be used, if a user's topic has the name that they need.
@@ -301,9 +257,9 @@ impl Image {
                 topic_id,
                 assignments,
                 configs,
-                level,
+                header_version,
             } => self.add_topic(Topic {
-                level,
+                header_version,
                 forgot_ended: None,
                 grown_ms: None,
                 internal: is_internal(&name) && name != SHARE_GROUP_STATE,
@@ -318,7 +274,7 @@ impl Image {
                 configs,
             } => self.add_topic(Topic {
                 internal: true,
-                level: Level::FIRST,
+                header_version: HeaderVersion::FIRST,
                 forgot_ended: None,
                 grown_ms: None,
                 name: SHARE_GROUP_STATE.to_owned(),
@@ -460,7 +416,7 @@ mod tests {
             topic_id: TopicId::from_u128(id),
             assignments: vec![vec![NodeId(1)], vec![NodeId(1)]],
             configs: BTreeMap::from([("retention.ms".into(), "5".into())]),
-            level: Level::FIRST,
+            header_version: HeaderVersion::FIRST,
         }
     }
 

@@ -4,7 +4,6 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use peers::level::Level;
 use tokio::sync::Mutex;
 
 use crate::{Command, Image, Metadata, MetadataError, Outcome};
@@ -72,7 +71,7 @@ impl ProducerIds {
             match metadata
                 .propose(Command::AllocateProducerIds {
                     count: BLOCK,
-                    not_below: metadata.image().has_level(Level::TIMED_IDS).then(id_of_now),
+                    not_below: Some(id_of_now()),
                 })
                 .await?
             {

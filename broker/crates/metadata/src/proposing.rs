@@ -115,6 +115,10 @@ impl Metadata {
     }
 
     async fn propose_here(&self, command: Command) -> Result<Proposed, Refused> {
+        // After a start, the image may lack the entry that has raised the level.
+        if self.image().check_level(&command).is_err() && self.catch_up().await.is_err() {
+            return Err(Refused::NotLeader);
+        }
         if let Err(refusal) = self.image().check_level(&command) {
             return Err(Refused::NotAgreed(refusal.to_string()));
         }

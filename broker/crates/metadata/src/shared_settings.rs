@@ -28,9 +28,9 @@ impl SharedSettings {
 }
 
 impl Image {
-    /// Returns whether the metadata has the defaults of topics. If not, each node uses those of its settings file.
+    /// Returns whether the metadata has the defaults of topics. A node that runs alone uses those of its settings file.
     pub fn shares_settings(&self) -> bool {
-        self.level >= Level::SHARED_SETTINGS
+        !self.level.is_first()
     }
 
     /// Returns `min.insync.replicas` of a partition that has so many replicas (before a move), in a topic with these settings.
@@ -42,8 +42,7 @@ impl Image {
         let value = self.cluster_value(configs, MIN_INSYNC);
         let value = value.and_then(|text| text.trim().parse().ok());
         // A record is acked when two nodes have it, so that one can be lost.
-        let needs_two = self.shares_settings() && replicas >= REPLICAS;
-        value.unwrap_or(if needs_two { 2 } else { 1 })
+        value.unwrap_or(if replicas >= REPLICAS { 2 } else { 1 })
     }
 
     /// Returns whether a replica that may lack committed records can lead a topic's partition. A default of the cluster is meant to let another
@@ -69,17 +68,19 @@ impl Image {
         configs.get(key).or_else(of_clients).or_else(agreed)
     }
 
-    /// Raises the level. `settings` count only if the cluster had no shared ones: afterwards, only the declarations of all nodes change them.
+    /// Raises the level, and migrates the metadata of the levels that it passes. `settings` count only if the cluster had no shared ones: afterwards, only
+    /// the declarations of all nodes change them.
+    ///
+    /// A start applies stored entries again, so the result for a stored level must never change.
     pub(super) fn raise_level(&mut self, level: Level, settings: SettingValues) -> Outcome {
-        let shared_before = self.shares_settings();
-        if self.has_members() && self.level < Level::COPIED_IDS && level >= Level::COPIED_IDS {
+        let (before, shared_before) = (self.level, self.shares_settings());
+        let passes = |step: Level| before < step && step <= level;
+        if self.has_members() && passes(Level(3)) {
             self.free_lost_ids();
         }
-        if self.has_members()
-            && self.level < Level::SCHEDULE_SETTINGS
-            && level >= Level::SCHEDULE_SETTINGS
-        {
-            self.keep_ended_rule(self.level < Level::COPIED_HEADERS);
+        if self.has_members() && passes(Level(4)) {
+            // Below level 3, all topics forgot ended schedules.
+            self.keep_ended_rule(before < Level(3));
         }
         self.level = self.level.max(level);
         if self.shares_settings() && !shared_before {
@@ -166,9 +167,9 @@ mod tests {
     }
 
     fn cluster(settings: &[(&str, &str)]) -> Image {
-        let mut image = Image::of_three_nodes(&[NodeId(3)]);
+        let mut image = Image::of_three_nodes_at_first_level(&[NodeId(3)]);
         image.apply(Command::RaiseLevel {
-            level: Level::SHARED_SETTINGS,
+            level: Level::FLOOR,
             settings: values(settings),
         });
         image
@@ -223,7 +224,7 @@ mod tests {
         let both = retention.clone().into_iter().chain(own.clone());
         image.broker_configs.insert("1".into(), both.collect());
         image.apply(Command::RaiseLevel {
-            level: Level::SHARED_SETTINGS,
+            level: Level::FLOOR,
             settings: values(&[(RETENTION, "5")]),
         });
         let expected = [(String::new(), retention), ("1".into(), own)];
@@ -234,7 +235,7 @@ mod tests {
     fn a_repeated_raise_changes_no_setting() {
         let mut image = cluster(&[(RETENTION, "-1")]);
         image.apply(Command::RaiseLevel {
-            level: Level::SHARED_SETTINGS,
+            level: Level::FLOOR,
             settings: values(&[(RETENTION, "5")]),
         });
         assert_eq!(image.shared_settings.agreed[RETENTION], "-1");
@@ -267,7 +268,6 @@ mod tests {
     #[test]
     fn three_replicas_need_two_in_sync_unless_a_value_is_set() {
         let none = BTreeMap::new();
-        assert_eq!(Image::of_three_nodes(&[]).min_insync_replicas(&none, 3), 1);
         let unset = cluster(&[(MIN_INSYNC, "")]);
         let by_replicas = [1, 2, 3, 5].map(|n| unset.min_insync_replicas(&none, n));
         assert_eq!(by_replicas, [1, 1, 2, 2]);
@@ -292,8 +292,7 @@ mod tests {
 
     #[test]
     fn the_values_of_a_survivor_become_the_agreed_ones() {
-        let mut image = Image::of_three_nodes(&[]);
-        (image.level, image.shared_settings) = (Level::FIRST, Arc::default());
+        let mut image = Image::of_three_nodes_at_first_level(&[]);
         image.raise_level_for_survivor(NodeId(3));
         let retention = |ms: &str| SettingValues::from([("log.retention.ms".into(), ms.into())]);
         for (node, ms) in [(1, "5"), (3, "-1"), (1, "6")] {

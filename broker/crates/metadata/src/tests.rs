@@ -79,7 +79,7 @@ fn options() -> MetadataOptions {
 
 fn create(name: &str, id: u128) -> Command {
     Command::CreateTopic {
-        level: peers::level::Level::FIRST,
+        header_version: HeaderVersion::FIRST,
         name: name.into(),
         topic_id: TopicId::from_u128(id),
         assignments: vec![vec![NodeId(1)]],

@@ -223,7 +223,6 @@ impl Partition {
         let mut result = ChangeResult::default();
         for (id, hold_due) in next {
             let located = held.locate(*id, *hold_due, &places)?;
-            let located = located.filter(|_| self.held.can_change(&held, *id));
             let Some(entry) = located.filter(|entry| !entry.key.is_bookkeeping()) else {
                 if held.is_in_hand(*id) {
                     return Ok(None);

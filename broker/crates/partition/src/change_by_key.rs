@@ -99,7 +99,6 @@ impl Partition {
                 KeyChange::Pause => schedule.pause(held, now.0),
                 KeyChange::Resume => {
                     let resumed = schedule.resume(held, now.0);
-                    let resumed = self.held.within_level(&schedule, resumed, now.0);
                     missed = resumed.missed;
                     resumed.held
                 }

@@ -161,8 +161,6 @@ impl World {
         let config = topic_config(settings);
         let index = Arc::new(KeyIndex::open(keys.path().join("keys")).unwrap());
         let held = open_held(&disk, topic, now, &config, Arc::clone(&index))?;
-        held.set_ended_level(true);
-        held.set_cancel_level(true);
         let all_metrics = Arc::new(Metrics::new().unwrap());
         let metrics = all_metrics.topic("t");
         let ids = DedupState {
@@ -233,7 +231,7 @@ impl World {
             transaction_version: 0,
         };
         let now = self.now();
-        let appended = self.partition.append_marker(producer, marker, true, now);
+        let appended = self.partition.append_marker(producer, marker, now);
         if appended.unwrap().arms {
             self.fire.watch(&self.partition);
         }
@@ -280,9 +278,8 @@ impl World {
             aliases: [].into(),
             arrival: kafka_compat::record_headers::Arrival::at(now.0),
             max_delay_ms: 3_660 * DAY,
-            has_cancel_level: self.partition.held().has_cancel_level(),
+            keeps_overdue_commands: false,
             held_overdue: records::HeldOverdue::default(),
-            is_upgraded: true,
             schedules: Some(records::ScheduleRules::of_only_partition(
                 recurrence::Zones::bundled(),
             )),

@@ -43,8 +43,6 @@ pub struct TopicConfig {
     pub timestamp_before_max_ms: i64,
     /// `message.timestamp.after.max.ms`
     pub timestamp_after_max_ms: i64,
-    /// `min.insync.replicas`
-    pub min_insync_replicas: i32,
     /// `compression.type` with its level; `None` to keep the compression of the producer.
     pub codec: Option<Codec>,
     /// `retention.ms`, `retention.bytes`, `file.delete.delay.ms`
@@ -100,7 +98,6 @@ impl TopicConfig {
             log_append_time: text("message.timestamp.type") == "LogAppendTime",
             timestamp_before_max_ms: number("message.timestamp.before.max.ms"),
             timestamp_after_max_ms: number("message.timestamp.after.max.ms"),
-            min_insync_replicas: i32::try_from(number("min.insync.replicas")).unwrap_or(i32::MAX),
             codec: codec(&text("compression.type"), |name| {
                 i32::try_from(number(name)).unwrap_or(0)
             }),
@@ -147,9 +144,8 @@ impl TopicConfig {
             aliases: Arc::default(),
             arrival: Arrival::at(now_ms),
             max_delay_ms,
-            has_cancel_level: false,
+            keeps_overdue_commands: true,
             held_overdue: HeldOverdue::default(),
-            is_upgraded: true,
             schedules: None,
             log_append_time: self.log_append_time,
             timestamp_before_max_ms: self.timestamp_before_max_ms.saturating_add(moved_ms),
@@ -240,7 +236,7 @@ mod tests {
     fn each_setting_of_the_broker_that_changes_while_it_runs_reaches_its_topics() {
         let compacted: &[&str] = &["log.cleanup.policy=compact"];
         // A new value, and what lets the setting act.
-        let rows: [(&str, &str, &[&str]); 27] = [
+        let rows: [(&str, &str, &[&str]); 26] = [
             ("compression.gzip.level", "5", &["compression.type=gzip"]),
             ("compression.lz4.level", "5", &["compression.type=lz4"]),
             ("compression.type", "zstd", &[]),
@@ -265,7 +261,6 @@ mod tests {
             ("log.segment.bytes", "5000000", &[]),
             ("log.segment.delete.delay.ms", "5", &[]),
             ("message.max.bytes", "5", &[]),
-            ("min.insync.replicas", "2", &[]),
             ("producer.id.expiration.ms", "5", &[]),
             ("schedule.deliveries.paused", "true", &[]),
         ];
@@ -290,6 +285,7 @@ mod tests {
                 "max.connections",
                 "max.connections.per.ip",
                 "max.connections.per.ip.overrides",
+                "min.insync.replicas",
                 "log.cleaner.backoff.ms",
                 "log.cleaner.io.max.bytes.per.second",
                 "group.consumer.assignment.interval.ms",

@@ -1,14 +1,15 @@
 //! Cluster levels: what the nodes of a cluster may send to each other and store (ADR 15).
 //!
 //! A release has a level, and understands everything of that level and below. A cluster has a level, too, which only rises. Its nodes use nothing above
-//! it, so that any release with that level can take part; they refuse releases below it.
+//! it, so that any release with that level can take part; they refuse releases below it. No node serves in a cluster below [`Level::FLOOR`], so only
+//! features above that level need a check.
 //!
 //! | what | states its level in | is checked in |
 //! |---|---|---|
 //! | metadata commands, also those that create internal topics | `Command::level` | `Metadata::propose`, and again on the leader |
 //! | calls between nodes | `Kind::level` | `Peer::start_call`, `Peer::notify` |
 //! | requests to the controller | `ControlRequest::level` | `ClusterMember::control` |
-//! | hidden frames | [`of_frame`] | `Image::has_schedule_level`, and the build |
+//! | hidden frames | [`of_frame`] | the build |
 //!
 //! An optional field needs no level if an earlier release may drop it.
 
@@ -24,58 +25,10 @@ use thiserror::Error;
 pub struct Level(pub u32);
 
 impl Level {
-    /// The level of releases that do not state one.
+    /// The level of metadata and releases that do not state one.
     pub const FIRST: Self = Self(1);
-    /// The metadata has the defaults of topics.
-    pub const SHARED_SETTINGS: Self = Self(2);
-    /// The controller lets leaders finish their appends before a planned change.
-    pub const DRAINED_LEADERS: Self = Self(2);
-    /// The metadata says which replicas lack message ids.
-    pub const LACKING_IDS: Self = Self(2);
-    /// Share groups: their APIs, settings, calls and topic.
-    pub const SHARE_GROUPS: Self = Self(2);
-    /// Recurring schedules, deadlines and limits of deliveries: their headers, settings, frame and call.
-    pub const SCHEDULES: Self = Self(2);
-    /// Throttles of copies, reads from followers, and the pause of all deliveries.
-    pub const MAINTENANCE: Self = Self(2);
-    /// Each node gets the progress of forward jobs, and names the partitions that it has counted.
-    pub const FORWARD_REPORTS: Self = Self(2);
-    /// Replicas fetch with binary messages.
-    pub const COMPACT_FETCHES: Self = Self(2);
-    /// Copied headers, message ids of cancels, records that are set aside, and ended schedules: their headers, settings and frames.
-    pub const COPIED_HEADERS: Self = Self(3);
-    /// The marker of a transaction with only hidden frames does not move the visible end.
-    pub const HIDDEN_TRANSACTIONS: Self = Self(3);
-    /// The coordinators of groups ask the leaders of partitions for due times, and for the records that groups have left.
-    pub const GROUP_CALLS: Self = Self(3);
-    /// The metadata marks replicas that are unproven or damaged, and nodes report damage.
-    pub const REPAIRS: Self = Self(3);
-    /// Replicas copy the message ids of their leader, and the index has a key for each such partition.
-    pub const COPIED_IDS: Self = Self(3);
-    /// Share groups keep the order of keys, can be paused, and remember which dead letters are redriven.
-    pub const WORK_QUEUES: Self = Self(3);
-    /// Producer ids and leader epochs follow the clock.
-    pub const TIMED_IDS: Self = Self(3);
-    /// The controller calls the nodes for backups.
-    pub const BACKUPS: Self = Self(3);
-    /// The metadata has pull jobs and their states.
-    pub const PULL_JOBS: Self = Self(3);
-    /// Searches in the content of held records.
-    pub const SEARCHES: Self = Self(3);
-    /// Transactions have cancels and schedule keys, cancels reach the records of open transactions and the originals of resent ones, and overdue records lose their schedule keys.
-    pub const CANCELS: Self = Self(4);
-    /// Topics choose their partitioner, and whether they remember ended schedules.
-    pub const SCHEDULE_SETTINGS: Self = Self(4);
-    /// Topics delay records without headers, and take record keys as schedule keys.
-    pub const RECORD_DEFAULTS: Self = Self(4);
-    /// Deliveries wait until the pull job has read its inbox.
-    pub const INBOX_WAITS: Self = Self(4);
-    /// Jobs take requests of operators, report dead letters, and have options for partitioners, the way back, a delay and the headers of etf1.
-    pub const JOB_REQUESTS: Self = Self(4);
-    /// The metadata has the newest generation of the backup, and the times that do not count for retention after a restore.
-    pub const BACKUP_STATE: Self = Self(4);
-    /// Leaders push new units to the replicas in sync.
-    pub const PUSHES: Self = Self(4);
+    /// The level of the last release. A cluster below it is migrated before its nodes register.
+    pub const FLOOR: Self = Self(4);
     /// The level of this release.
     pub const LATEST: Self = Self(5);
 
@@ -133,14 +86,19 @@ pub struct LevelTooLow {
     level: Level,
 }
 
+/// The advice for a cluster below [`Level::FLOOR`] whose nodes run different releases.
+pub const WAYS_TO_UPGRADE: &str = "either upgrade node by node to release 0.4.0, and run chronosctl cluster finish-upgrade there first, or stop all nodes, and start them all with the new release";
+
 /// Returns the level from which on all replicas can read a hidden frame.
 const fn of_frame(format: FrameFormat) -> Level {
     match format {
-        FrameFormat::Hold1 | FrameFormat::Cancel1 | FrameFormat::Cancel2 | FrameFormat::Forget1 => {
-            Level::FIRST
-        }
-        FrameFormat::Hold2 => Level::SCHEDULES,
-        FrameFormat::Hold3 | FrameFormat::Commands1 => Level::CANCELS,
+        FrameFormat::Hold1
+        | FrameFormat::Hold2
+        | FrameFormat::Hold3
+        | FrameFormat::Cancel1
+        | FrameFormat::Cancel2
+        | FrameFormat::Forget1
+        | FrameFormat::Commands1 => Level::FLOOR,
     }
 }
 
@@ -148,11 +106,7 @@ const _: () = {
     let mut formats = FrameFormat::ALL.as_slice();
     while let [format, others @ ..] = formats {
         assert!(
-            of_frame(*format).0 == Level::FIRST.0
-                || matches!(
-                    format,
-                    FrameFormat::Hold2 | FrameFormat::Hold3 | FrameFormat::Commands1
-                ),
+            of_frame(*format).0 <= Level::FLOOR.0,
             "no writer of frames checks the level of the cluster; add that check for this format"
         );
         formats = others;

@@ -9,7 +9,7 @@ use common::units::NodeId;
 use parking_lot::Mutex;
 
 use super::message::Kind;
-use crate::level::Level;
+use crate::level::{Level, WAYS_TO_UPGRADE};
 
 /// The levels that decide which nodes and calls are allowed.
 #[derive(Debug, Default)]
@@ -43,28 +43,41 @@ impl Levels {
         self.releases.lock().insert(node, level);
     }
 
-    fn cluster(&self) -> Level {
-        Level(self.cluster.load(Ordering::Acquire)).max(Level::FIRST)
+    fn known(&self) -> Level {
+        Level(self.cluster.load(Ordering::Acquire))
+    }
+
+    /// Returns the level that all nodes which take part must have.
+    fn required(&self) -> Level {
+        self.known().max(Level::FLOOR)
     }
 
     /// Returns whether a release of this level can take part in the cluster.
     pub(super) fn allows_release(&self, level: Level) -> bool {
-        level >= self.cluster()
+        level >= self.required()
     }
 
     /// Returns why a node with a release of this level cannot take part in the cluster.
     pub(super) fn refuse_release(&self, node: NodeId, level: Level) -> Option<String> {
-        (!self.allows_release(level)).then(|| {
+        if self.allows_release(level) {
+            return None;
+        }
+        let cluster = self.known();
+        Some(if cluster < Level::FLOOR {
             format!(
-                "node {node} runs a release of level {level}, and the cluster has level {}; start node {node} with the release of the other nodes",
-                self.cluster()
+                "node {node} runs a release of level {level}, which cannot run beside a release of level {}; {WAYS_TO_UPGRADE}",
+                Level::LATEST
+            )
+        } else {
+            format!(
+                "node {node} runs a release of level {level}, and the cluster has level {cluster}; start node {node} with the release of the other nodes"
             )
         })
     }
 
     /// Fails if the level of the cluster does not allow a call.
     pub(super) fn check_call(&self, kind: Kind) -> Result<(), String> {
-        let allowed = self.cluster().require(kind.level(), kind);
+        let allowed = self.required().require(kind.level(), kind);
         allowed.map_err(|refusal| refusal.to_string())
     }
 }
@@ -78,11 +91,20 @@ mod tests {
         let levels = Levels::default();
         levels.note_release(NodeId(4), Level(Level::LATEST.0 + 1));
         assert_eq!(levels.of_all_releases(), Level::LATEST);
-        levels.note_release(NodeId(2), Level(2));
-        assert_eq!(levels.of_all_releases(), Level(2));
-        levels.note_release(NodeId(1), Level::FIRST);
-        assert_eq!(levels.of_all_releases(), Level::FIRST);
-        assert_eq!(levels.nodes_below(Level::FORWARD_REPORTS), [NodeId(1)]);
-        assert_eq!(levels.nodes_below(Level::LATEST), [NodeId(1), NodeId(2)]);
+        levels.note_release(NodeId(2), Level::FLOOR);
+        assert_eq!(levels.of_all_releases(), Level::FLOOR);
+        assert_eq!(levels.nodes_below(Level::LATEST), [NodeId(2)]);
+    }
+
+    #[test]
+    fn a_release_below_the_floor_is_refused_with_both_ways_to_upgrade() {
+        let levels = Levels::default();
+        levels.raise_cluster(Level(3));
+        assert_eq!(levels.refuse_release(NodeId(2), Level::FLOOR), None);
+        let why = levels.refuse_release(NodeId(2), Level(3)).unwrap();
+        assert!(why.ends_with(WAYS_TO_UPGRADE), "{why}");
+        levels.raise_cluster(Level::FLOOR);
+        let why = levels.refuse_release(NodeId(2), Level(3)).unwrap();
+        assert!(why.ends_with("the release of the other nodes"), "{why}");
     }
 }

@@ -34,7 +34,7 @@ const READ_STEP: usize = 1 << 20;
 const WRITE_BYTES: usize = 256 << 10;
 const HEAD_BYTES: usize = 9;
 
-/// The kinds of calls between nodes.
+/// The kinds of calls between nodes. A number never gets another meaning.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub enum Kind {
@@ -60,19 +60,15 @@ pub enum Kind {
     Heartbeat = 32,
     /// Asks for the node's report about itself.
     Report = 33,
-    /// Records of a partition that the node leads.
-    Fetch = 40,
-    /// How far a replica has synced its log.
-    Ack = 41,
     /// To finish the appends of partitions that another node is about to lead.
     Drain = 42,
-    /// [`Self::Fetch`] in a binary encoding.
-    CompactFetch = 43,
-    /// [`Self::Ack`] in a binary encoding.
-    CompactAck = 44,
+    /// Records of a partition that the node leads.
+    Fetch = 43,
+    /// How far a replica has synced its log.
+    Ack = 44,
     /// A page of the message ids of a partition that another node leads.
     MessageIds = 45,
-    /// [`Self::CompactFetch`] that the leader can answer several times.
+    /// [`Self::Fetch`] that the leader can answer several times.
     PushedFetch = 46,
     /// A part of a transaction that another node decides or writes.
     Transaction = 50,
@@ -116,25 +112,24 @@ impl Kind {
             | Self::Fetch
             | Self::Ack
             | Self::Transaction
-            | Self::ReplayJob => Level::FIRST,
-            Self::ShareState
+            | Self::ReplayJob
+            | Self::ShareState
             | Self::VisibleEnds
             | Self::ParkingGroups
             | Self::DeadLetters
-            | Self::Subscription => Level::SHARE_GROUPS,
-            Self::ShareQuery => Level::WORK_QUEUES,
-            Self::Backup => Level::BACKUPS,
-            Self::Schedules => Level::SCHEDULES,
-            Self::GroupPartitions => Level::GROUP_CALLS,
-            Self::MessageIds => Level::COPIED_IDS,
-            Self::PushedFetch => Level::PUSHES,
-            Self::Drain => Level::DRAINED_LEADERS,
-            Self::CompactFetch | Self::CompactAck => Level::COMPACT_FETCHES,
+            | Self::Subscription
+            | Self::ShareQuery
+            | Self::Backup
+            | Self::Schedules
+            | Self::GroupPartitions
+            | Self::MessageIds
+            | Self::PushedFetch
+            | Self::Drain => Level::FLOOR,
         }
     }
 
     pub(super) fn of(number: u8) -> Option<Self> {
-        const ALL: [Kind; 29] = [
+        const ALL: [Kind; 27] = [
             Kind::Status,
             Kind::Join,
             Kind::AppendEntries,
@@ -149,8 +144,6 @@ impl Kind {
             Kind::Fetch,
             Kind::Ack,
             Kind::Drain,
-            Kind::CompactFetch,
-            Kind::CompactAck,
             Kind::MessageIds,
             Kind::PushedFetch,
             Kind::Transaction,

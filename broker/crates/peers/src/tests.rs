@@ -35,7 +35,7 @@ impl Handler for Echo {
         responder: &Responder,
     ) -> Result<Payload, String> {
         match kind {
-            Kind::CompactFetch => {
+            Kind::PushedFetch => {
                 // The payload is the number of partial responses.
                 for number in 0..payload[0] {
                     responder.send(vec![number; 1 << 20].into()).await?;
@@ -43,7 +43,7 @@ impl Handler for Echo {
                 Ok(Payload::default())
             }
             Kind::Status => Ok(caller.is_member.to_string().into_bytes().into()),
-            Kind::Fetch => std::future::pending().await,
+            Kind::Report => std::future::pending().await,
             Kind::Snapshot => {
                 tokio::time::sleep(SLOW).await;
                 Ok(Payload::default())
@@ -121,10 +121,9 @@ async fn a_large_call_gets_more_time() {
 #[tokio::test]
 async fn partial_responses_arrive_in_order_and_a_slow_caller_delays_no_other() {
     let identity = Identity::new(NodeId(1), "", Transport::default());
-    identity.levels.raise_cluster(Level::LATEST);
     let (address, _stop) = start(&identity).await;
     let peer = peer(&identity, address);
-    let start_call = |parts: u8| peer.start_call(Kind::CompactFetch, vec![parts], TIMEOUT);
+    let start_call = |parts: u8| peer.start_call(Kind::PushedFetch, vec![parts], TIMEOUT);
     let mut slow = start_call(70).await.unwrap();
     // No caller has taken a response, so the budget of 64 MiB is used up.
     while slow.received_bytes() < 70 << 20 {
@@ -181,7 +180,7 @@ async fn each_call_gets_its_own_response() {
     );
     // A call that is never answered delays no other.
     let endless = Arc::clone(&peer);
-    tokio::spawn(async move { endless.call(Kind::Fetch, vec![], TIMEOUT).await });
+    tokio::spawn(async move { endless.call(Kind::Report, vec![], TIMEOUT).await });
     let calls = (0..100usize).map(|n| {
         let peer = Arc::clone(&peer);
         async move {
@@ -200,7 +199,7 @@ async fn each_call_gets_its_own_response() {
 async fn an_earlier_release_is_refused_in_both_directions_once_the_level_is_raised() {
     let new = Identity::new(NodeId(1), "secret", Transport::default());
     let mut old = Identity::new(NodeId(2), "secret", Transport::default());
-    Arc::get_mut(&mut old).unwrap().release = Level::FIRST;
+    Arc::get_mut(&mut old).unwrap().release = Level::FLOOR;
     let ((new_at, _stop_new), (old_at, _stop_old)) = (start(&new).await, start(&old).await);
     let (to_old, to_new) = (peer(&new, old_at), peer(&old, new_at));
     for peer in [&to_old, &to_new] {
@@ -215,7 +214,7 @@ async fn an_earlier_release_is_refused_in_both_directions_once_the_level_is_rais
         let refused = peer.call(Kind::Vote, vec![1], TIMEOUT).await.unwrap_err();
         assert!(matches!(refused, CallError::Refused { .. }), "{refused}");
         let why = refused.to_string();
-        assert!(why.contains("node 2 runs a release of level 1"), "{why}");
+        assert!(why.contains("node 2 runs a release of level 4"), "{why}");
     }
 }
 
@@ -318,7 +317,7 @@ async fn callers_notice_a_broken_connection_and_connect_again() {
     let (address, stop) = start(&identity).await;
     let peer = peer(&identity, address);
     peer.call(Kind::Vote, vec![], TIMEOUT).await.unwrap();
-    let waits = peer.call(Kind::Fetch, vec![], TIMEOUT);
+    let waits = peer.call(Kind::Report, vec![], TIMEOUT);
     let stops = async {
         let broken = peer.broken();
         drop(stop);

@@ -3,9 +3,13 @@
 use std::{collections::BTreeSet, net::SocketAddr, time::Duration};
 
 use anyhow::{anyhow, ensure};
+use common::units::NodeId;
 use security::secret::Secret;
 
 use crate::{ClusterTimeouts, ConfigError, Layer, Loaded, address, list_items};
+
+/// The nodes for which the migration of an old cluster does not wait.
+pub const UPGRADE_WITHOUT: &str = "cluster.upgrade.without.nodes";
 
 /// The settings with which a node takes part in a cluster.
 #[derive(Clone, Debug)]
@@ -26,6 +30,8 @@ pub struct ClusterConfig {
     pub clock_skew_max: Duration,
     /// `replica.lag.time.max.ms`
     pub replica_lag_time_max: Duration,
+    /// See [`UPGRADE_WITHOUT`].
+    pub upgrade_without: BTreeSet<NodeId>,
     /// The times after which nodes give up on each other.
     pub timeouts: ClusterTimeouts,
 }
@@ -51,6 +57,8 @@ impl ClusterConfig {
             "" => None,
             _ => Some(l.address("cluster.listen")?),
         };
+        let upgrade_without = list_items(l.text(UPGRADE_WITHOUT)).into_iter();
+        let upgrade_without: Result<_, _> = upgrade_without.map(str::parse).collect();
         let config = Self {
             seeds,
             listen,
@@ -60,6 +68,12 @@ impl ClusterConfig {
             has_rack_selector,
             clock_skew_max: l.millis("cluster.clock.skew.max.ms")?,
             replica_lag_time_max: l.millis("replica.lag.time.max.ms")?,
+            upgrade_without: upgrade_without.map_err(|_| {
+                l.invalid(
+                    UPGRADE_WITHOUT,
+                    "expected ids of nodes, separated by commas",
+                )
+            })?,
             timeouts: ClusterTimeouts::read(l)?,
         };
         if let Some(address) = config.public_address() {

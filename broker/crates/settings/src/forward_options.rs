@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use common::is_name_char;
 use security::{
-    client_settings::{HIDDEN, PARTITIONER, check_name, is_secret},
+    client_settings::{HIDDEN, check_name, is_secret},
     secret::is_reference,
 };
 use serde::{Deserialize, Serialize};
@@ -280,17 +280,6 @@ impl ForwardOptions {
     /// Returns whether there are options that a pull job passes to its way back.
     fn has_forward_options(&self) -> bool {
         !self.topic_prefix.is_empty() || !self.dead_letter_topic.is_empty() || self.at_least_once
-    }
-
-    /// Returns the words for an option that release 0.3.0 would ignore or refuse.
-    pub fn option_of_level_4(&self) -> Option<&'static str> {
-        match &self.pull {
-            _ if self.client_settings.contains_key(PARTITIONER) => Some("a partitioner"),
-            Some(pull) if pull.has_scheduler_headers => Some("adding the headers of etf1"),
-            Some(pull) if pull.after_ms.is_some() => Some("a delay for pulled records"),
-            Some(_) if self.has_forward_options() => Some("an option for the way back"),
-            _ => None,
-        }
     }
 
     /// Returns the id and the options of the forward job that a pull job needs.

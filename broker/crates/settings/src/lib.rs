@@ -53,7 +53,7 @@ pub use access::{AccessConfig, Password};
 pub use address::join_address;
 pub use backup::{BackupConfig, BackupUrl};
 pub use cleaner::CleanerConfig;
-pub use cluster::ClusterConfig;
+pub use cluster::{ClusterConfig, UPGRADE_WITHOUT};
 pub use cluster_timeouts::ClusterTimeouts;
 pub use config::Config;
 pub use console::ConsoleConfig;

@@ -18,8 +18,6 @@ const PARKED_MAX: &str = "chronos.share.parked.max";
 const KEY_CONCURRENCY: &str = "chronos.share.key.concurrency";
 const FETCH_MAX: &str = "chronos.share.fetch.max.records";
 const PAUSED: &str = "chronos.share.paused";
-/// The settings that nodes below level 3 would ignore.
-pub const OF_LEVEL_3: [&str; 3] = [KEY_CONCURRENCY, FETCH_MAX, PAUSED];
 const COPY_RECORD: &str = "errors.deadletterqueue.copy.record.enable";
 /// The group's setting that names its dead-letter topic.
 pub const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";

@@ -93,7 +93,7 @@ mod tests {
     fn each_node_counts_what_it_leads_and_what_nobody_leads() {
         let mut image = Image::of_three_nodes(&[NodeId(3)]);
         image.apply(Command::CreateTopic {
-            level: peers::level::Level::FIRST,
+            header_version: metadata::HeaderVersion::FIRST,
             name: "t".into(),
             topic_id: TopicId::from_u128(1),
             assignments: vec![

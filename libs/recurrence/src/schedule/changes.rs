@@ -188,7 +188,7 @@ impl Schedule {
         }
     }
 
-    /// Drops the occurrences before a gap, for a cluster with nodes that would deliver the times in it.
+    /// Drops the occurrences before a gap.
     pub fn without_gap(&self, changed: Changed, now: i64) -> Changed {
         let state = changed.held.state;
         let Some(gap) = state.gap.filter(|gap| !gap.is_empty()) else {

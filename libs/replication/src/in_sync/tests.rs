@@ -223,10 +223,10 @@ fn a_replica_joins_only_when_it_has_deleted_what_the_leader_has() {
         log_start: 8,
         ..LOG
     };
-    for (offset, is_own, joins) in [(7, false, false), (8, false, true), (7, true, true)] {
+    for (offset, joins) in [(7, false), (8, true)] {
         let mut replicas = leader(&[NodeId(1)], 1);
         replicas.fetched(&fetch_of(NodeId(2), 100), 100, 1);
-        replicas.report_start(NodeId(2), ReportedStart { offset, is_own });
+        replicas.report_start(NodeId(2), offset);
         assert_eq!(replicas.propose(&nodes(3, &[]), log, 1).is_some(), joins);
         // A deletion waits for a proposed member, too.
         let deleted_to = if joins { offset } else { Offset::MAX };

@@ -274,15 +274,6 @@ impl Log {
         self.notify_watchers(wake);
     }
 
-    /// Sets whether the hidden frames of open transactions hold the last stable offset back. They do in release 0.3.0. If such a node leads next, it
-    /// must reach the end that a replay was given here.
-    pub fn set_waits_for_hidden(&self, waits: bool) {
-        let mut writer = self.writer();
-        if std::mem::replace(&mut writer.waits_for_hidden, waits) != waits {
-            self.publish(&mut writer);
-        }
-    }
-
     /// Publishes the offsets.
     pub(super) fn publish(&self, writer: &mut Writer) {
         let committed = self.committed();
@@ -295,11 +286,7 @@ impl Log {
         writer.uncommitted.drop_committed(committed.high_watermark);
         let transactions = &mut writer.state.producers.transactions;
         transactions.committed_to(committed.high_watermark);
-        let unstable = if writer.waits_for_hidden {
-            transactions.first_undecided()
-        } else {
-            transactions.first_unstable()
-        };
+        let unstable = transactions.first_unstable();
         *self.unstable.write() = unstable;
         let is_poisoned = matches!(writer.status, Status::Poisoned(_));
         let (start, end) = (writer.log_start, writer.state.log_end);

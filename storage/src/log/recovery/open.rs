@@ -78,7 +78,6 @@ impl Opened {
         let offsets = Offsets::new(&committed, &progress, unstable, log_start, log_end);
         let writer = Writer {
             log_start,
-            waits_for_hidden: false,
             deleted_to,
             compacted_to: compacted_to(&*options.disk, &options.dir),
             state,

@@ -10,8 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::log::{append::times::AppendMark, log::Log, offsets::Committed};
 
-/// The description of a log. Nodes send it to each other, so its names must not change. Releases of level 1 send only the log start, `replicated_to`
-/// and `message_ids`; the defaults of the other fields assume nothing.
+/// The description of a log. Nodes send it to each other, and backups store it, so its names must not change.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct LogDescription {

@@ -33,7 +33,7 @@ pub(super) fn end(log: &Log, kind: MarkerKind) {
         id: PRODUCER,
         epoch: 0,
     };
-    let unit = log.marker_unit(marker, producer, true, NOW_MS);
+    let unit = log.marker_unit(marker, producer, NOW_MS);
     let origin = Origin::Marker(marker);
     log.append_produced(unit, Noted::default(), EPOCH, NOW_MS, origin)
         .unwrap();
@@ -98,9 +98,6 @@ fn a_transaction_holds_consumers_back_from_its_first_visible_record_on() {
     let log = try_open(&disk, at_once()).unwrap().0;
     write(&log, 0, &[0, 1]);
     append(&log, plain(7, &["a"]));
-    log.set_waits_for_hidden(true);
-    assert_eq!(read_committed(&log), []);
-    log.set_waits_for_hidden(false);
     assert_ends_at(&log, 3);
     write(&log, 2, &[0]);
     append(&log, plain(7, &["b"]));

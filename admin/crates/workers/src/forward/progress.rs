@@ -68,7 +68,7 @@ impl Job {
         format!("{}/{}", self.cluster, self.name)
     }
 
-    /// Returns the key of the job's ledger. Release 0.3.0 ignores it.
+    /// Returns the key of the job's ledger.
     pub(super) fn ledger_key(&self) -> String {
         format!("{}/ledger", self.owner_key())
     }

@@ -1,5 +1,4 @@
-//! Keeps the progress of a job in a file, for targets without transactions. The ledger is in a second file, since release 0.3.0 could not read it
-//! in the first.
+//! Keeps the progress of a job in a file, for targets without transactions. The ledger is in a second file.
 
 use std::{
     collections::BTreeMap,

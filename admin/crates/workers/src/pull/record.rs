@@ -81,8 +81,8 @@ pub(super) struct Rules {
     defaults: RecordDefaults,
     has_scheduler_headers: bool,
     goes_back: bool,
-    /// The headers of other schedulers that set a time; `None` if the node does not say.
-    aliases: Option<Vec<String>>,
+    /// The headers of other schedulers that set a time.
+    aliases: Vec<String>,
     drops_before: Option<i64>,
     drops_below: BTreeMap<i32, i64>,
 }
@@ -91,7 +91,7 @@ impl Rules {
     pub(super) fn new(
         (options, of_topic): (&pb::PullOptions, RecordDefaults),
         state: &State,
-        aliases: Option<Vec<String>>,
+        aliases: Vec<String>,
     ) -> Self {
         let source = format!("{}/{}", state.cluster_id, options.inbox);
         Self {
@@ -146,7 +146,7 @@ impl Rules {
             || command(record, DELIVER_AFTER, applied::AFTER).is_some()
             || has(REPEAT)
             || self.key_is_schedule_key && has(SCHEDULER_EPOCH)
-            || self.aliases.iter().flatten().any(|name| has(name));
+            || self.aliases.iter().any(|name| has(name));
         let request = match (has(CANCEL), has_time) {
             (true, _) => OwnRequest::CancelByKey,
             (false, true) => OwnRequest::Time,
@@ -307,7 +307,7 @@ impl Rules {
         let lacks = |name: &String| record.header(name).is_none();
         record.header(DELIVER_SPREAD).is_some()
             && record.header(REPEAT).is_none()
-            && (self.aliases.as_ref()).is_some_and(|aliases| aliases.iter().all(lacks))
+            && self.aliases.iter().all(lacks)
     }
 }
 

@@ -78,8 +78,8 @@ pub(super) struct Session<'a> {
     pub(super) cursors: Vec<Cursor>,
     /// `None` if deliveries do not wait for the inbox.
     pub(super) read_times: Option<ReadTimes>,
-    /// The names of the header aliases of the node, if it says them.
-    pub(super) aliases: Option<Vec<String>>,
+    /// The names of the header aliases of the node.
+    pub(super) aliases: Vec<String>,
     /// The offsets of the open dead letters.
     pub(super) open_dead_letters: Range<i64>,
     warnings: Warnings,
@@ -164,7 +164,7 @@ impl<'a> Session<'a> {
         )
         .await?;
         let mut session = Self {
-            aliases: stored.header_aliases.map(|aliases| aliases.names),
+            aliases: stored.header_aliases.unwrap_or_default().names,
             open_dead_letters: 0..0,
             warnings: Warnings::find(
                 settings,

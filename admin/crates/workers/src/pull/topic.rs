@@ -217,10 +217,9 @@ impl Sink {
             window_ms,
             batch_bytes_max: setting(BYTES_MAX)?.parse()?,
             is_compacted: setting("cleanup.policy")?.contains("compact"),
-            // A node of release 0.3.0 lacks these settings.
             defaults: RecordDefaults {
-                delay_ms: setting(DELAY_SETTING).map_or(Ok(0), |text| text.parse::<i64>())?,
-                key_is_schedule_key: setting(KEY_SETTING).is_ok_and(|text| text == "true"),
+                delay_ms: setting(DELAY_SETTING)?.parse()?,
+                key_is_schedule_key: setting(KEY_SETTING)? == "true",
             },
             checks_partition: setting(PARTITION_CHECK)? == "true",
         }))

@@ -2,18 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use admin_client::{
-    grpc::{self, Channel},
-    kafka::TIMEOUT,
-};
+use admin_client::{grpc, kafka::TIMEOUT};
 use anyhow::{bail, ensure};
 use common::{Retry, topic_patterns::matches_any};
 use output::escape;
-use proto::admin::v1::{
-    self as pb, cluster_service_client::ClusterServiceClient,
-    forward_service_client::ForwardServiceClient,
-    maintenance_service_client::MaintenanceServiceClient,
-};
+use proto::admin::v1::{self as pb, forward_service_client::ForwardServiceClient};
 use rdkafka::Message;
 
 use super::{
@@ -23,27 +16,7 @@ use super::{
 };
 use crate::commands::topic_reader::{Isolation, TopicReader};
 
-/// The level of release 0.4.0, and the format of its data.
-const LEVEL: i32 = 4;
 const HELD_ONLY: &str = "add --held-only to leave the delivered records out";
-
-/// Fails unless all nodes know restored records. Earlier releases would let their headers act.
-pub(super) async fn check_release(admin: &Channel) -> anyhow::Result<()> {
-    let cluster = ClusterServiceClient::new(admin.clone())
-        .get_cluster(pb::GetClusterRequest {})
-        .await;
-    let cluster = cluster.map_err(grpc::to_error)?.into_inner();
-    let version = MaintenanceServiceClient::new(admin.clone())
-        .get_version(pb::GetVersionRequest {})
-        .await;
-    let format = version.map_err(grpc::to_error)?.into_inner().data_format;
-    // A single node has all features of its release.
-    ensure!(
-        format >= LEVEL && (cluster.level >= LEVEL || cluster.node_count == 1),
-        "topic restore needs release 0.4.0 on all nodes, and chronosctl cluster finish-upgrade"
-    );
-    Ok(())
-}
 
 impl Restore<'_> {
     /// Fails if the copy would double records. Returns for each partition where the copy of delivered records continues.

@@ -88,7 +88,6 @@ async fn restore(target: &Target, format: Format, args: &RestoreArgs) -> anyhow:
     let name = &args.name;
     let bootstrap = target.bootstrap().await?;
     let admin = grpc::connect(&target.admin().await?, Some(BULK_TIMEOUT)).await?;
-    checks::check_release(&admin).await?;
     let existing = find_topic(&admin, name).await?;
     ensure!(
         existing.is_none() || args.merge,

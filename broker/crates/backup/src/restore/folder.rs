@@ -63,7 +63,6 @@ impl NewFolder {
 
     /// Makes it the folder of the node, durably.
     pub(super) fn publish(&self) -> anyhow::Result<()> {
-        // Earlier releases would apply retention at once, and forget the restore.
         self.dir.raise_format(FORMAT)?;
         rustix::fs::syncfs(File::open(self.dir.path())?)?;
         RealDisk.rename(self.dir.path(), &self.data.join(self.node.to_string()))?;

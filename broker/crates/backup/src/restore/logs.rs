@@ -171,7 +171,6 @@ impl<'a> Logs<'a> {
                     id: open.id,
                     epoch: open.epoch,
                 },
-                true,
                 self.now_ms,
             );
             log.append_produced(

@@ -10,7 +10,6 @@ use common::units::{LeaderEpoch, NodeId, Offset, PartitionKey, TimestampMs, Topi
 use metadata::{Command, Image, KnownGeneration};
 use object_store::memory::InMemory;
 use parking_lot::Mutex;
-use peers::level::Level;
 use storage::log::LogDescription;
 
 use self::store::FaultyStore;
@@ -127,7 +126,7 @@ fn image() -> Image {
             topic_id: TopicId::from_u128(id),
             assignments: vec![vec![NodeId(1)]],
             configs: BTreeMap::new(),
-            level: Level::FIRST,
+            header_version: metadata::HeaderVersion::FIRST,
         });
     }
     image

@@ -166,7 +166,7 @@ mod tests {
     fn image_with(isr: &[NodeId]) -> Image {
         let mut image = Image::of_three_nodes(&[NodeId(1)]);
         image.apply(Command::CreateTopic {
-            level: peers::level::Level::FIRST,
+            header_version: metadata::HeaderVersion::FIRST,
             name: "t".into(),
             topic_id: PARTITION.0,
             assignments: vec![vec![NodeId(1), NodeId(2), NodeId(3)]],

@@ -179,7 +179,7 @@ mod tests {
             vec![NodeId(1)],
         ];
         image.apply(Command::CreateTopic {
-            level: peers::level::Level::FIRST,
+            header_version: metadata::HeaderVersion::FIRST,
             name: "orders".into(),
             topic_id: TopicId::from_u128(1),
             assignments: kinds.iter().cycle().take(4_000).cloned().collect(),

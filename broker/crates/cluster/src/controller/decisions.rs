@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use common::units::{NodeId, TopicId};
 use metadata::{Broker, ClusterChange, Image, Member, PartitionChange, PartitionState, Topic};
-use peers::level::Level;
 use replication::{
     comparison::{self, Outcome, Reports},
     election::{self, CandidateLog},
@@ -127,28 +126,17 @@ impl<'a> Draft<'a> {
     /// Takes a node that has started out of its leaderships, and marks it as unproven. It stays in each ISR: the leader may be gone, too, and a
     /// live one removes it.
     pub(super) fn restart(&mut self, node: NodeId) {
-        let has_marks = self.image.level >= Level::REPAIRS;
         self.each_with(&BTreeSet::from([node]), |_, partition, _, _| {
-            if has_marks {
-                comparison::mark_unproven(partition, node);
-            }
+            comparison::mark_unproven(partition, node);
         });
     }
 
-    /// Handles the losses of a node that no comparison will find: it is the only member of the ISR, or the level has no marks. `maybe_shorter` logs
-    /// may lack unsynced records, and a start has cut a damaged batch off those that are `cut_short`.
-    pub(super) fn distrust(
-        &mut self,
-        node: NodeId,
-        maybe_shorter: &BTreeSet<PartitionId>,
-        cut_short: &BTreeSet<PartitionId>,
-    ) {
+    /// Handles the losses of a node that no comparison will find, since it is not marked as unproven. `maybe_shorter` logs may lack unsynced records.
+    pub(super) fn distrust(&mut self, node: NodeId, maybe_shorter: &BTreeSet<PartitionId>) {
         self.each_with(
             &BTreeSet::from([node]),
             |id, partition, all, last_choice| {
-                // An empty ISR would wait for all replicas, and could elect one that lacks more.
-                let is_cut = cut_short.contains(&id) && partition.isr != [node];
-                if (is_cut || maybe_shorter.contains(&id)) && !partition.unproven.contains(&node) {
+                if maybe_shorter.contains(&id) && !partition.unproven.contains(&node) {
                     election::distrust(partition, all, node, last_choice);
                 }
             },
@@ -371,7 +359,7 @@ mod tests {
             (2, vec![vec![NodeId(1)]]),
         ] {
             image.apply(Command::CreateTopic {
-                level: Level::FIRST,
+                header_version: metadata::HeaderVersion::FIRST,
                 name: format!("t{id}"),
                 topic_id: TopicId::from_u128(id),
                 assignments,

@@ -12,7 +12,7 @@ use std::{
 use common::units::NodeId;
 use futures::future::join_all;
 use metadata::{ClusterChange, Image, PartitionChange, PartitionState};
-use peers::{Kind, json, level::Level};
+use peers::{Kind, json};
 use tokio::time::Instant;
 use tracing::{info, warn};
 
@@ -51,8 +51,7 @@ impl Controller {
     /// partitions from the change that have not, and can wait.
     pub(super) async fn drain_leaders(&self, image: &Image, change: &mut ClusterChange) {
         let drains = ending_epochs(image, change).into_iter();
-        let drains =
-            drains.map(async |(node, epochs)| (node, self.drain(image, node, epochs).await));
+        let drains = drains.map(async |(node, epochs)| (node, self.drain(node, epochs).await));
         for (node, drained) in join_all(drains).await {
             let why = match drained {
                 Ok(unfinished) => {
@@ -90,15 +89,11 @@ impl Controller {
 
     async fn drain(
         &self,
-        image: &Image,
         node: NodeId,
         epochs: Vec<LeaderEpochOf>,
     ) -> Result<Vec<LeaderEpochOf>, String> {
         if let Some(replicas) = self.replicas.get().filter(|own| own.node() == node) {
             return replicas.drain(epochs).await;
-        }
-        if image.level < Level::DRAINED_LEADERS {
-            return Ok(Vec::new());
         }
         let timeout =
             self.timeouts.workers() + self.timeouts.drain() + self.timeouts.round_trip_max();
@@ -167,7 +162,7 @@ mod tests {
     fn image() -> Image {
         let mut image = Image::of_three_nodes(&[]);
         image.apply(Command::CreateTopic {
-            level: Level::FIRST,
+            header_version: metadata::HeaderVersion::FIRST,
             name: "t".into(),
             topic_id: TopicId::from_u128(1),
             assignments: vec![

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use common::units::NodeId;
 use metadata::{Image, MetadataError, NO_MAJORITY, RaftNode};
+use peers::level::Level;
 use tracing::{info, warn};
 
 use super::{Controller, change_log::Cause, decisions::Draft, voters};
@@ -17,6 +18,9 @@ impl Controller {
         }
         if !self.metadata.image().has_members() {
             return Err("the node that has formed the cluster is still starting".into());
+        }
+        if self.metadata.image().level < Level::FLOOR {
+            return Err("this node joins when the others have migrated the cluster; their logs say why they wait".into());
         }
         admission::check(&self.metadata.image(), node)?;
         let _only_one = self.changing_members.lock().await;

@@ -25,6 +25,7 @@ use common::units::NodeId;
 use futures::future::BoxFuture;
 use metadata::{ClusterChange, Command, Image, Metadata, MetadataError};
 use parking_lot::Mutex;
+use peers::Identity;
 use replication::fencing::Fencing;
 use scheduler::Clock;
 use settings::ClusterTimeouts;
@@ -45,6 +46,7 @@ use crate::{
     layout,
     liveness::Liveness,
     replicas::ReplicaManager,
+    upgrade::migration::Migration,
 };
 
 /// The interval at which silent nodes are searched.
@@ -59,6 +61,7 @@ const BALANCE_EVERY: Duration = Duration::from_secs(30);
 #[derive(Debug)]
 pub(super) struct Controller {
     metadata: Metadata,
+    identity: Arc<Identity>,
     /// The election of this node from which on the image has all changes of earlier controllers. Held while a decision is made.
     deciding: tokio::sync::Mutex<Option<i32>>,
     timeouts: ClusterTimeouts,
@@ -71,6 +74,7 @@ pub(super) struct Controller {
     last_choice: Mutex<BTreeSet<NodeId>>,
     candidates: Mutex<Candidates>,
     postponed: Mutex<Postponed>,
+    migration: Mutex<Migration>,
     /// Held while the nodes of the metadata log change. Only one change can be under way.
     changing_members: tokio::sync::Mutex<()>,
     started: Instant,
@@ -80,6 +84,7 @@ pub(super) struct Controller {
 impl Controller {
     pub(super) fn new(
         metadata: Metadata,
+        identity: Arc<Identity>,
         timeouts: ClusterTimeouts,
         liveness: Arc<Mutex<Liveness>>,
         replicas: Arc<OnceLock<Arc<ReplicaManager>>>,
@@ -88,6 +93,7 @@ impl Controller {
         Self {
             clock,
             metadata,
+            identity,
             deciding: tokio::sync::Mutex::default(),
             timeouts,
             fencing: Mutex::default(),
@@ -96,6 +102,7 @@ impl Controller {
             last_choice: Mutex::default(),
             candidates: Mutex::default(),
             postponed: Mutex::default(),
+            migration: Mutex::default(),
             changing_members: tokio::sync::Mutex::default(),
             started: Instant::now(),
         }
@@ -127,9 +134,8 @@ impl Controller {
                     broker_epoch,
                     lost,
                     maybe_shorter,
-                    cut_short,
                 } => {
-                    self.unfence(node, broker_epoch, &lost, &maybe_shorter, &cut_short)
+                    self.unfence(node, broker_epoch, &lost, &maybe_shorter)
                         .await
                 }
                 ControlRequest::Refuses {

@@ -26,6 +26,9 @@ impl Controller {
             let why = "the node was removed from the cluster; start it with an empty data folder";
             return ControlResponse::NotAgreed(why.into());
         }
+        if let Err(response) = self.migrate(&node).await {
+            return response;
+        }
         let register = |draft: &mut Draft<'_>, image: &Image| {
             let mut nodes = draft.nodes().clone();
             // The node that forms the cluster may have run alone before, with all that it has.
@@ -81,7 +84,6 @@ impl Controller {
         broker_epoch: i64,
         lost: &BTreeSet<PartitionId>,
         maybe_shorter: &BTreeSet<PartitionId>,
-        cut_short: &BTreeSet<PartitionId>,
     ) -> ControlResponse {
         let session = self.timeouts.session;
         if !self.liveness.lock().reaches(node, session, Instant::now()) {
@@ -96,14 +98,14 @@ impl Controller {
             let was_fenced = start.map(|start| start.fenced);
             if was_fenced.is_some() {
                 draft.leave_isr(node, Some(&admission::may_leave_isr(image, node, lost)));
-                draft.distrust(node, maybe_shorter, cut_short);
+                draft.distrust(node, maybe_shorter);
                 draft.set_fenced(node, false);
                 draft.elect_for(node);
             }
             was_fenced
         };
         self.on_heartbeat(node, broker_epoch, false);
-        let why = if lost.is_empty() && maybe_shorter.is_empty() && cut_short.is_empty() {
+        let why = if lost.is_empty() && maybe_shorter.is_empty() {
             format!("node {node} is ready")
         } else {
             format!("node {node} is ready, but some of its logs may lack records")

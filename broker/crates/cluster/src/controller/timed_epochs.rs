@@ -2,13 +2,9 @@
 
 use common::units::TimestampMs;
 use metadata::{ClusterChange, Image, leader_epochs};
-use peers::level::Level;
 
 /// Raises the new leader epochs of a change to that of the current time.
 pub(super) fn raise(change: &mut ClusterChange, image: &Image, now: TimestampMs) {
-    if image.level < Level::TIMED_IDS {
-        return;
-    }
     let lowest = leader_epochs::of_time(now);
     for change in &mut change.partitions {
         let (before, state) = (

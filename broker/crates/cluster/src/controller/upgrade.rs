@@ -1,44 +1,78 @@
-//! Raises the level of the cluster: when it is formed, and when an operator finishes an upgrade.
+//! Raises the level of the cluster: when it is formed, when it is migrated from an old release, and when an operator finishes an upgrade.
 
 use common::units::NodeId;
 use metadata::Image;
-use peers::{Levels, level::Level};
+use peers::level::Level;
 use settings::SettingValues;
+use tokio::time::Instant;
 
 use super::Controller;
-use crate::join::bootstrap::registered;
+use crate::{
+    control::{ControlResponse, RegisterNode},
+    join::bootstrap::registered,
+    upgrade::migration::mixed_releases,
+};
 
 impl Controller {
-    /// Gives a cluster that this node has just formed this node's settings, and a level: that of this node if it has topics, else that of the earliest
+    /// Gives a cluster that this node has just formed this node's settings, and a level: that of this node if it has run alone, else that of the earliest
     /// release among its seeds.
     ///
     /// No node is admitted before the founder has registered, and the founder calls this before each registration. So a kill cannot skip the step, and no
     /// node opens a partition before the metadata has the founder's settings.
     pub(crate) async fn choose_first_level(
         &self,
-        levels: &Levels,
+        format: Level,
         settings: SettingValues,
     ) -> Result<(), String> {
         let image = self.metadata.image();
         let is_alone = self.metadata.is_leader() && self.metadata.members().voters.len() == 1;
-        // A node that has run alone has used all formats of its release.
+        // A node that has run alone has used all formats of its release. Its folder has that `format`, unless an earlier release has written it.
         let has_data = image.topics.values().any(|topic| !topic.internal);
         let level = if has_data {
             Level::LATEST
         } else {
-            levels.of_all_releases()
+            self.identity.levels.of_all_releases().max(format)
         };
         if is_alone && !image.has_members() && image.level < level {
-            self.raise_level(level, levels, settings).await?;
+            self.raise_level(level, settings).await?;
         }
         Ok(())
+    }
+
+    /// Migrates a cluster below [`Level::FLOOR`] before `node` registers. Fails with the response for the node as long as that is not possible.
+    pub(super) async fn migrate(&self, node: &RegisterNode) -> Result<(), ControlResponse> {
+        if self.metadata.image().level >= Level::FLOOR {
+            return Ok(());
+        }
+        let _deciding = self.deciding.lock().await;
+        // After a start, the image may lack the entry that has raised the level.
+        let caught_up = self.metadata.catch_up().await;
+        caught_up.map_err(|_| ControlResponse::NotController)?;
+        let image = self.metadata.image();
+        if image.level >= Level::FLOOR {
+            return Ok(());
+        }
+        let id = node.registration.node;
+        let Some(migrating) = &node.migration else {
+            return Err(ControlResponse::NotAgreed(mixed_releases(format_args!(
+                "node {id}"
+            ))));
+        };
+        let checked = {
+            let earlier = self.identity.levels.nodes_below(Level::LATEST);
+            let (mut migration, now) = (self.migration.lock(), Instant::now());
+            migration.on_request(id, migrating.clone(), now);
+            migration.check(&image, &earlier, now)
+        };
+        let settings = checked.map_err(ControlResponse::NotMigrated)?;
+        let raised = self.raise_level(Level::FLOOR, settings).await;
+        raised.map_err(ControlResponse::NotAgreed)
     }
 
     /// Raises the level, if the nodes are still in the starts that `checked` has. The caller has checked their releases and their `settings`.
     pub(crate) async fn finish_upgrade(
         &self,
         checked: &Image,
-        levels: &Levels,
         settings: SettingValues,
     ) -> Result<(), String> {
         // No node registers while this is held.
@@ -46,22 +80,17 @@ impl Controller {
         if self.metadata.catch_up().await.is_err() {
             return Err("the controller has changed; try again".into());
         }
-        let earlier = levels.nodes_below(Level::LATEST);
+        let earlier = self.identity.levels.nodes_below(Level::LATEST);
         if has_restarted(checked, &self.metadata.image(), &earlier) {
             return Err("a node has started or joined during the check; try again".into());
         }
-        self.raise_level(Level::LATEST, levels, settings).await
+        self.raise_level(Level::LATEST, settings).await
     }
 
-    async fn raise_level(
-        &self,
-        level: Level,
-        levels: &Levels,
-        settings: SettingValues,
-    ) -> Result<(), String> {
+    async fn raise_level(&self, level: Level, settings: SettingValues) -> Result<(), String> {
         let raised = self.metadata.raise_level(level, settings).await;
         raised.map_err(|error| error.to_string())?;
-        levels.raise_cluster(level);
+        self.identity.levels.raise_cluster(level);
         Ok(())
     }
 }

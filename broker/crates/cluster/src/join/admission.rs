@@ -79,7 +79,7 @@ mod tests {
         let mut image = Image::of_three_nodes(&[]);
         for (id, name) in (1..).zip(names) {
             image.apply(Command::CreateTopic {
-                level: peers::level::Level::FIRST,
+                header_version: metadata::HeaderVersion::FIRST,
                 name: (*name).into(),
                 topic_id: TopicId::from_u128(id),
                 assignments: vec![replicas.to_vec()],

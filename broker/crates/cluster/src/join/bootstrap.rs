@@ -33,12 +33,10 @@ pub(crate) struct Status {
     /// Why the node does not take part in a cluster yet; empty if it does.
     #[serde(default)]
     pub(crate) waits_for: String,
-    /// The address for other nodes. Release 0.1 does not send it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) address: Option<String>,
-    /// The nodes that this one has seen among its seeds while it belonged to no cluster. Release 0.1 does not send them.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) seen: Option<BTreeSet<NodeId>>,
+    /// The address for other nodes.
+    pub(crate) address: String,
+    /// The nodes that this one has seen among its seeds while it belonged to no cluster.
+    pub(crate) seen: BTreeSet<NodeId>,
     /// How many nodes must join before the cluster serves clients; `None` if it is established.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) awaited_nodes: Option<usize>,
@@ -84,8 +82,7 @@ impl SeenNodes {
     pub(super) fn observe(&self, seeds: &[SeedAnswer]) {
         let answered = seeds.iter().filter_map(|seed| {
             let status = seed.status.as_ref().ok()?;
-            let address = status.address.as_ref().unwrap_or(&seed.address);
-            Some((address.clone(), status.node_id))
+            Some((status.address.clone(), status.node_id))
         });
         self.0.lock().extend(answered);
     }
@@ -140,7 +137,7 @@ pub(super) fn next_step(own: &Status, seeds: &[SeedAnswer]) -> Step {
     for seed in seeds {
         if let Ok(other) = &seed.status
             && other.process != own.process
-            && own.address.as_ref() == Some(&seed.seed)
+            && own.address == seed.seed
         {
             return Step::Wait(format!(
                 "{} is the address of this node, but leads to node {}; set cluster.advertised to an address that only this node has",
@@ -212,7 +209,7 @@ fn among_empty_nodes(own: &Status, seeds: &[SeedAnswer]) -> Step {
     let processes: BTreeSet<u64> = others().map(|(_, other)| other.process).collect();
     let nodes = processes.len() + 1;
     // The number of seeds does not tell how many nodes a name stands for.
-    let is_alone = nodes == 1 && seeds.iter().all(|s| own.address.as_ref() != Some(&s.seed));
+    let is_alone = nodes == 1 && seeds.iter().all(|s| own.address != s.seed);
     let is_shared = |seed: &&SeedAnswer| {
         is_alone || seeds.iter().filter(|other| other.seed == seed.seed).count() > 1
     };
@@ -239,7 +236,7 @@ fn why_seeds_differ(own: &Status, seeds: &[SeedAnswer]) -> Option<String> {
     let others = || other_nodes(own, seeds).map(|(_, other)| other);
     let answered: BTreeSet<NodeId> = others().chain([own]).map(|node| node.node_id).collect();
     others().chain([own]).find_map(|node| {
-        let (id, seen) = (node.node_id, node.seen.as_ref()?);
+        let (id, seen) = (node.node_id, &node.seen);
         if !seen.contains(&own.node_id) {
             return Some(format!(
                 "node {id} has not reached this node yet; it needs the same cluster.seeds, and a connection to this node"

@@ -110,7 +110,6 @@ impl MemberFile {
         let boot = boot_id();
         let content = &mut self.content;
         content.may_lack_records |= !content.is_stopped && content.boot != boot;
-        content.is_stopped = false;
         content.boot = boot;
         let start = rand::random();
         content.starts.push(start);
@@ -118,8 +117,9 @@ impl MemberFile {
         Ok(start)
     }
 
-    /// Notes that a start is registered. Earlier ones are forgotten.
+    /// Notes that a start is registered. Earlier ones are forgotten. The node opens its logs only after this, so a start that ends sooner has lost nothing.
     pub(super) fn registered(&mut self, registered: RegisteredStart) -> io::Result<()> {
+        self.content.is_stopped = false;
         self.content.starts = vec![registered.start];
         self.content.last_registered = Some(registered.start);
         self.content.broker_epoch = Some(registered.broker_epoch);
@@ -141,6 +141,16 @@ fn boot_id() -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_start_that_has_only_waited_is_no_power_loss() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut file = MemberFile::create(dir.path(), ClusterName::new("c", 0), 7, false).unwrap();
+        file.begin_start().unwrap();
+        file.content.boot = "another boot".into();
+        file.begin_start().unwrap();
+        assert!(!file.content.may_lack_records);
+    }
 
     #[test]
     fn a_power_loss_is_remembered_until_the_node_is_ready() {

@@ -27,8 +27,9 @@ use std::{
 use anyhow::{Context, ensure};
 use common::units::NodeId;
 use metadata::{Image, MemberOptions, Metadata, RaftNode};
-use peers::{CallError, ClusterName, Kind, Peer, Purpose, json};
+use peers::{CallError, ClusterName, Kind, Peer, Purpose, json, level::Level};
 use serde::{Deserialize, Serialize};
+use storage::data_dir::DataDir;
 use tracing::{info, warn};
 
 use self::{
@@ -93,11 +94,12 @@ async fn own_data(dir: &Path, node_id: NodeId) -> anyhow::Result<Option<ClusterN
 /// Opens the metadata. Waits until the node belongs to a cluster.
 pub(super) async fn open(
     member: &ClusterMember,
-    dir: &Path,
+    folder: &DataDir,
 ) -> anyhow::Result<(Metadata, MemberFile)> {
+    let dir = folder.path();
     if let Some(mut file) = MemberFile::open(dir).context(JOIN_AGAIN)? {
         member.awaited_nodes.load(dir)?;
-        let metadata = continue_membership(member, dir, &mut file).await?;
+        let metadata = continue_membership(member, folder, &mut file).await?;
         return Ok((metadata, file));
     }
     let cluster = own_data(dir, member.node_id).await?;
@@ -124,7 +126,7 @@ pub(super) async fn open(
                 Ok(Joined { cluster, raft_id }) => {
                     member.awaited_nodes.store(dir, awaited_nodes)?;
                     let mut file = MemberFile::create(dir, cluster, raft_id, true)?;
-                    let metadata = continue_membership(member, dir, &mut file).await?;
+                    let metadata = continue_membership(member, folder, &mut file).await?;
                     info!(cluster = file.content.cluster.id, "joined the cluster");
                     return Ok((metadata, file));
                 }
@@ -202,14 +204,17 @@ async fn found(member: &ClusterMember, dir: &Path) -> anyhow::Result<(Metadata, 
 /// Opens the metadata of a member.
 async fn continue_membership(
     member: &ClusterMember,
-    dir: &Path,
+    folder: &DataDir,
     file: &mut MemberFile,
 ) -> anyhow::Result<Metadata> {
+    let dir = folder.path();
     if file.content.is_joining {
-        remove_own_state(dir).with_context(|| format!("cannot empty {}", dir.display()))?;
+        remove_own_state(folder).with_context(|| format!("cannot empty {}", dir.display()))?;
         file.content.is_joining = false;
         file.write()?;
     }
+    // The metadata has the level only after a leader is elected.
+    member.levels().raise_cluster(Level(folder.format()));
     let content = &file.content;
     // With an empty log under its old id, the node would vote for any other.
     ensure!(
@@ -249,7 +254,8 @@ fn options(member: &ClusterMember, raft_id: u64) -> MemberOptions {
 }
 
 /// Removes what a node without data has stored while it ran alone.
-fn remove_own_state(dir: &Path) -> io::Result<()> {
+fn remove_own_state(folder: &DataDir) -> io::Result<()> {
+    let dir = folder.path();
     for name in OWN_STATE {
         let path = dir.join(name);
         let removed = if path.is_dir() {
@@ -262,7 +268,8 @@ fn remove_own_state(dir: &Path) -> io::Result<()> {
             _ => {}
         }
     }
-    std::fs::create_dir_all(dir.join("partitions"))
+    std::fs::create_dir_all(folder.partitions_dir())?;
+    folder.reset_format()
 }
 
 /// Returns the addresses of the other members, by node.

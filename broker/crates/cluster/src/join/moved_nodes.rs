@@ -69,9 +69,9 @@ fn is_member(own: &Status, other: &Status, node: NodeId) -> bool {
 /// Returns the address of a node, if exactly one process among the seeds is that node.
 fn address_among<'a>(own: &'a Status, seeds: &'a [SeedAnswer], node: NodeId) -> Option<&'a str> {
     let mut found = other_nodes(own, seeds).filter(|(_, other)| is_member(own, other, node));
-    let (at, first) = found.next()?;
+    let (_, first) = found.next()?;
     let is_unique = found.all(|(_, other)| other.process == first.process);
-    is_unique.then(|| first.address.as_deref().unwrap_or(at))
+    is_unique.then_some(first.address.as_str())
 }
 
 #[cfg(test)]
@@ -88,7 +88,7 @@ mod tests {
         };
         let member = status(NodeId(2), Some("c"));
         let found = find(&[status(NodeId(3), Some("c")), member.clone(), member.clone()]);
-        assert_eq!(found, member.address);
+        assert_eq!(found.as_ref(), Some(&member.address));
         assert_eq!(
             find(&[status(NodeId(2), None), status(NodeId(2), Some("d"))]),
             None

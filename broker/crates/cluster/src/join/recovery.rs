@@ -131,7 +131,7 @@ impl Recovery {
     /// Changes the folder. If that is interrupted, it can be done again.
     pub fn apply(mut self, folder: &DataDir) -> anyhow::Result<()> {
         let mut image = recovered(self.metadata.image.clone(), self.node);
-        // Releases of level 1 would deliver at once, and let the old nodes continue.
+        // The other nodes join anew with this release, so a cluster of an earlier level needs no migration.
         image.raise_level_for_survivor(self.node);
         folder.raise_format(Level::LATEST.0)?;
         let own = RaftNode {
@@ -231,7 +231,7 @@ mod tests {
     fn the_survivor_has_the_only_records_and_empty_nodes_may_join() {
         let mut image = Image::of_three_nodes(&[]);
         image.apply(Command::CreateTopic {
-            level: Level::FIRST,
+            header_version: metadata::HeaderVersion::FIRST,
             name: "t".into(),
             topic_id: TopicId::from_u128(1),
             assignments: vec![

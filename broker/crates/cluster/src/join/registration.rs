@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use anyhow::{Context, anyhow};
+use anyhow::{Context, anyhow, bail, ensure};
 use futures::future::join_all;
 use metadata::{Metadata, NO_MAJORITY};
-use peers::{Kind, Purpose, json};
+use peers::{CallError, Kind, Purpose, json, level::Level};
 use replication::registration::{Registration, RegistrationRefusal};
 use tokio::time::timeout;
 
@@ -22,6 +22,10 @@ use crate::{
     client_address::ClientAddress,
     control::{ControlRequest, ControlResponse, RegisterNode},
     member::{ClusterMember, RETRY_AFTER},
+    upgrade::{
+        ComparedSettings,
+        migration::{MigratingNode, Obstacle, mixed_releases},
+    },
 };
 
 /// Returns whether a data folder is a copy of an earlier state: the cluster knows a later start than the folder. `known` is what other nodes know.
@@ -46,9 +50,19 @@ impl ClusterMember {
     }
 
     /// Registers this start of the node. In a new cluster, waits for its first nodes. The metadata is current when this returns, and the node leads nothing.
-    pub async fn register(&self, client: &ClientAddress) -> anyhow::Result<()> {
+    ///
+    /// An old cluster is migrated first. Beside nodes of an earlier release, that cannot happen, and the start fails.
+    pub async fn register(
+        &self,
+        client: &ClientAddress,
+        settings: ComparedSettings,
+    ) -> anyhow::Result<()> {
         let metadata = self.metadata().map_err(anyhow::Error::msg)?;
-        self.register_start(metadata, client).await?;
+        let migration = MigratingNode {
+            settings,
+            without: self.config.upgrade_without.clone(),
+        };
+        self.register_start(metadata, client, &migration).await?;
         self.wait_for_first_nodes(metadata).await
     }
 
@@ -56,6 +70,7 @@ impl ClusterMember {
         &self,
         metadata: &Metadata,
         client: &ClientAddress,
+        migration: &MigratingNode,
     ) -> anyhow::Result<()> {
         let (start, earlier, raft_id, was_registered) = {
             let mut file = self.file.lock();
@@ -72,6 +87,11 @@ impl ClusterMember {
             let image = images.borrow_and_update().clone();
             let known = registered(&image).remove(&self.node_id);
             if let Some(known) = known.filter(|known| known.start == start) {
+                // Only a controller of an earlier release registers a node in an old cluster.
+                ensure!(
+                    image.level >= Level::FLOOR,
+                    mixed_releases("the controller")
+                );
                 if let Some(file) = self.file.lock().as_mut() {
                     file.registered(known)?;
                 }
@@ -108,6 +128,7 @@ impl ClusterMember {
                 listeners: client.listeners.clone(),
                 address: self.address.clone(),
                 raft_id,
+                migration: (image.level < Level::FLOOR).then(|| migration.clone()),
             }));
             let why = match self.ask_to_register(metadata, request).await {
                 ControlResponse::Done { version } => {
@@ -136,7 +157,9 @@ impl ClusterMember {
                     }
                     String::new()
                 }
-                ControlResponse::NotAgreed(why) => why,
+                ControlResponse::NotMigrated(Obstacle::MixedReleases(why)) => bail!(why),
+                ControlResponse::NotMigrated(Obstacle::Wait(why))
+                | ControlResponse::NotAgreed(why) => why,
                 _ => NO_MAJORITY.to_owned(),
             };
             if !why.is_empty() {
@@ -165,6 +188,7 @@ impl ClusterMember {
         let seeds = join_all(self.config.seeds.iter().map(|seed| addresses_of(seed))).await;
         let mut addresses: BTreeSet<_> = members.chain(seeds.into_iter().flatten()).collect();
         addresses.remove(&self.address);
+        let mut refusal = None;
         for address in addresses {
             let Ok(payload) = json(&request) else { break };
             let peer = self.peers().any_at(&address, Purpose::Control);
@@ -173,12 +197,14 @@ impl ClusterMember {
                 .await;
             let answer = answer.map(|answer| serde_json::from_slice(&answer));
             match answer {
+                Err(error @ CallError::Refused { .. }) => refusal = Some(error),
                 Ok(Ok(ControlResponse::NotController) | Err(_)) | Err(_) => {}
                 Ok(Ok(response)) => return response,
             }
         }
         match response {
             ControlResponse::NotAgreed(why) if !metadata.is_leader() => {
+                let why = refusal.map_or(why, |refusal| refusal.to_string());
                 ControlResponse::NotAgreed(format!("{why}; {NO_MAJORITY}"))
             }
             response => response,

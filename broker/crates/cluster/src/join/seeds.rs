@@ -61,7 +61,7 @@ fn answers_that_count(own: &Status, mut answers: Vec<SeedAnswer>) -> Vec<SeedAns
     answers.retain(|answer| Some(family_of(answer)) == best);
     if !answers.iter().any(SeedAnswer::has_responded) {
         // Behind NAT, a node may not reach the address at which the others reach it.
-        let is_own = |answer: &&mut SeedAnswer| own.address.as_ref() == Some(&answer.seed);
+        let is_own = |answer: &&mut SeedAnswer| own.address == answer.seed;
         for answer in answers.iter_mut().filter(is_own) {
             answer.status = Ok(own.clone());
         }
@@ -69,7 +69,7 @@ fn answers_that_count(own: &Status, mut answers: Vec<SeedAnswer>) -> Vec<SeedAns
     // A node that advertises the name has it for itself, so that nothing else listens at its other addresses.
     let has_name = |answer: &SeedAnswer| {
         let status = answer.status.as_ref();
-        status.is_ok_and(|status| status.address.as_ref() == Some(&answer.seed))
+        status.is_ok_and(|status| status.address == answer.seed)
     };
     if answers.iter().any(has_name) {
         answers.retain(SeedAnswer::has_responded);

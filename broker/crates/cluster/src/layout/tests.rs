@@ -31,7 +31,7 @@ fn image(racks: &[Option<&str>], assignments: Vec<Vec<NodeId>>) -> Image {
         ..ClusterChange::default()
     }));
     image.apply(Command::CreateTopic {
-        level: peers::level::Level::FIRST,
+        header_version: metadata::HeaderVersion::FIRST,
         name: "t".into(),
         topic_id: TopicId::from_u128(1),
         assignments,

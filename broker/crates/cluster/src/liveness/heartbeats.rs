@@ -142,7 +142,7 @@ async fn send_large_calls(member: &ClusterMember, target: &Target) {
     let peer = member
         .peers
         .get((target.node, &target.address), Purpose::LargeCalls);
-    // A request that changes nothing, and that all releases know.
+    // A request that changes nothing.
     let request = serde_json::json!(ControlRequest::DescribeQuorum).to_string();
     let padded = Bytes::from(format!("{request:LARGE_BYTES$}"));
     let mut sent_at = Instant::now();

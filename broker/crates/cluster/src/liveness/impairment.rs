@@ -77,10 +77,9 @@ impl Liveness {
         {
             return Some(Impairment::SlowDisk(own));
         }
-        // The sender is at fault, unless its target gets large packets from nobody. If the target cannot tell, the other links decide.
-        let reaches_some = !self.is_true_of_all(live, |link| link.loses_large_packets);
+        // The sender is at fault, unless its target gets large packets from nobody.
         let is_blameless = |link: &Link| {
-            !link.loses_large_packets || link.answer.gets_no_large_packets.unwrap_or(reaches_some)
+            !link.loses_large_packets || link.answer.gets_no_large_packets == Some(true)
         };
         let all_answer = self.is_true_of_all(live, |_| true);
         let is_sender = all_answer && !self.is_true_of_all(live, is_blameless);
@@ -181,11 +180,6 @@ mod tests {
     #[test]
     fn lost_large_packets_are_the_fault_of_the_sender_unless_the_target_gets_none() {
         let lost = Some(Impairment::LargePacketsLost);
-        let to_older = |node, link: &mut Link| {
-            (link.loses_large_packets, link.answer.gets_no_large_packets) =
-                (node == NodeId(3), None);
-        };
-        assert_eq!(found(&[NodeId(2), NodeId(3)], false, to_older), None);
         let to_one = |node, link: &mut Link| {
             (link.loses_large_packets, link.answer.gets_no_large_packets) =
                 (node == NodeId(3), Some(false));

@@ -16,7 +16,7 @@ use crate::member::{ClusterMember, RETRY_AFTER};
 /// `chronosctl` gives up a call after ten seconds, whatever the session timeout is.
 const HEALTH_TIMEOUT_MAX: Duration = Duration::from_secs(6);
 
-/// The links of a node to the others, and its disk. A node of level 1 reports nothing.
+/// The links of a node to the others, and its disk.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct LinkReport {

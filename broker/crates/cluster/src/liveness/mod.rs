@@ -23,7 +23,7 @@ use tokio::time::Instant;
 /// A link is slow if each of so many round trips in a row was slow.
 const ROUND_TRIPS_COMPARED: usize = 4;
 
-/// The answer to a heartbeat. Level 1 answers with no bytes, which stands for the default.
+/// The answer to a heartbeat. A node that has not joined answers with the default.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 #[expect(
@@ -49,9 +49,9 @@ pub(super) struct HeartbeatAnswer {
     pub(super) has_bad_disk: bool,
     /// Whether its large calls to the sender get lost.
     pub(super) loses_large_packets: bool,
-    /// Whether the large calls of all other nodes to it get lost. A node of level 2 does not know.
+    /// Whether the large calls of all other nodes to it get lost.
     pub(super) gets_no_large_packets: Option<bool>,
-    /// The time of its clock. Nodes of level 3 send it only in their own heartbeats.
+    /// The time of its clock.
     pub(super) wall_ms: Option<i64>,
 }
 

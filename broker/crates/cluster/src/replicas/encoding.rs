@@ -1,22 +1,21 @@
 //! Writes and reads the messages between a replica and its leader. Each batch costs two of them for each replica.
+//!
+//! The format is postcard. It has no names, so any change of a message needs a new kind of call, and a level.
 
 use bytes::Bytes;
-use metadata::Image;
-use peers::{Kind, Payload, json, level::Level, split_head, with_head};
+use peers::{Kind, Payload};
 use replication::push::Position;
-use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use serde::{Serialize, de::DeserializeOwned};
 use storage::log::LogDescription;
 
 use super::messages::FetchResult;
 
-/// The encoding of a call, and of its response.
+/// The encoding of the responses to a fetch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Encoding {
-    /// For releases of level 1.
-    Json,
-    /// Postcard. It has no names, so any change of a message needs a new kind of call, and a level.
-    Compact,
-    /// [`Self::Compact`] for a fetch that can have several responses. Each has its [`Position`].
+    /// The fetch has one response.
+    Single,
+    /// The fetch can have several responses. Each begins with its [`Position`].
     Pushed,
 }
 
@@ -29,72 +28,11 @@ pub(super) struct Received {
     pub(super) units: Bytes,
 }
 
-/// The two parts of a message. JSON has their fields in one object; postcard cannot do that.
-#[derive(Serialize, Deserialize)]
-struct Flat<A, B> {
-    #[serde(flatten)]
-    first: A,
-    #[serde(flatten)]
-    second: B,
-}
-
 impl Encoding {
-    /// Returns the best encoding that all nodes know.
-    pub(super) fn of(image: &Image, takes_pushes: bool) -> Self {
-        if image.level >= Level::PUSHES && takes_pushes {
-            Self::Pushed
-        } else if image.level >= Level::COMPACT_FETCHES {
-            Self::Compact
-        } else {
-            Self::Json
-        }
-    }
-
-    /// Returns the encoding of a fetch of this kind.
-    pub(crate) fn of_fetch(kind: Kind) -> Self {
-        match kind {
-            Kind::PushedFetch => Self::Pushed,
-            Kind::CompactFetch => Self::Compact,
-            _ => Self::Json,
-        }
-    }
-
     pub(super) fn fetch_kind(self) -> Kind {
         match self {
-            Self::Json => Kind::Fetch,
-            Self::Compact => Kind::CompactFetch,
+            Self::Single => Kind::Fetch,
             Self::Pushed => Kind::PushedFetch,
-        }
-    }
-
-    pub(super) fn ack_kind(self) -> Kind {
-        match self {
-            Self::Json => Kind::Ack,
-            Self::Compact | Self::Pushed => Kind::CompactAck,
-        }
-    }
-
-    pub(super) fn write_call(
-        self,
-        (first, second): (impl Serialize, impl Serialize),
-    ) -> Result<Payload, String> {
-        match self {
-            Self::Json => json(&Flat { first, second }),
-            Self::Compact | Self::Pushed => compact(&(first, second), Bytes::new()),
-        }
-    }
-
-    pub(super) fn read_call<A: DeserializeOwned, B: DeserializeOwned>(
-        self,
-        payload: &[u8],
-    ) -> Result<(A, B), String> {
-        match self {
-            Self::Json => serde_json::from_slice(payload)
-                .map(|Flat { first, second }| (first, second))
-                .map_err(|error| error.to_string()),
-            Self::Compact | Self::Pushed => {
-                postcard::from_bytes(payload).map_err(|error| error.to_string())
-            }
         }
     }
 
@@ -106,63 +44,49 @@ impl Encoding {
         position: Position,
         units: Bytes,
     ) -> Result<Payload, String> {
-        if self == Self::Pushed {
-            self.write_response((position, (head, log)), units)
-        } else {
-            self.write_response((head, log), units)
+        match self {
+            Self::Single => write(&(head, log), units),
+            Self::Pushed => write(&(position, head, log), units),
         }
     }
 
     /// Reads a response to a fetch. `only` is its position if the encoding has none.
-    pub(super) fn read_fetched(self, payload: Bytes, only: Position) -> Result<Received, String> {
-        let ((position, (head, log)), units) = if self == Self::Pushed {
-            self.read_response(payload)?
-        } else {
-            let (parts, units) = self.read_response(payload)?;
-            ((only, parts), units)
+    pub(super) fn read_fetched(self, payload: &Bytes, only: Position) -> Result<Received, String> {
+        let (position, rest) = match self {
+            Self::Single => (only, &payload[..]),
+            Self::Pushed => read(payload)?,
         };
+        let ((head, log), units) = read(rest)?;
         Ok(Received {
             head,
             log,
             position,
-            units,
+            units: payload.slice_ref(units),
         })
-    }
-
-    fn write_response(
-        self,
-        (first, second): (impl Serialize, impl Serialize),
-        units: Bytes,
-    ) -> Result<Payload, String> {
-        match self {
-            Self::Json => with_head(&Flat { first, second }, units),
-            Self::Compact | Self::Pushed => compact(&(first, second), units),
-        }
-    }
-
-    /// Returns the parts of a response, and its units.
-    fn read_response<A: DeserializeOwned, B: DeserializeOwned>(
-        self,
-        payload: Bytes,
-    ) -> Result<((A, B), Bytes), String> {
-        match self {
-            Self::Json => {
-                let (Flat { first, second }, units) = split_head(payload)?;
-                Ok(((first, second), units))
-            }
-            Self::Compact | Self::Pushed => postcard::take_from_bytes(&payload)
-                .map(|(parts, units)| (parts, payload.slice_ref(units)))
-                .map_err(|error| error.to_string()),
-        }
     }
 }
 
-fn compact(head: &impl Serialize, body: Bytes) -> Result<Payload, String> {
+/// Writes a fetch or an ack.
+pub(super) fn write_call(call: &impl Serialize) -> Result<Payload, String> {
+    write(call, Bytes::new())
+}
+
+/// Reads a fetch or an ack.
+pub(super) fn read_call<T: DeserializeOwned>(payload: &[u8]) -> Result<T, String> {
+    read(payload).map(|(call, _)| call)
+}
+
+fn write(head: &impl Serialize, body: Bytes) -> Result<Payload, String> {
     /// Enough for most messages.
     const CAPACITY: usize = 128;
     let mut bytes = Vec::with_capacity(CAPACITY);
     postcard::to_extend(head, &mut bytes).map_err(|error| error.to_string())?;
     Ok(Payload { head: bytes, body })
+}
+
+/// Returns the value at the start of `bytes`, and the rest.
+fn read<T: DeserializeOwned>(bytes: &[u8]) -> Result<(T, &[u8]), String> {
+    postcard::take_from_bytes(bytes).map_err(|error| error.to_string())
 }
 
 #[cfg(test)]
@@ -176,7 +100,6 @@ mod tests {
         epochs::EpochEnd,
         fetch::{Ack, FetchOutcome, FetchRefusal, FetchRequest, FetchResponse},
     };
-    use serde_json::Value;
     use storage::log::AppendMark;
 
     use super::{
@@ -191,37 +114,8 @@ mod tests {
         [&head[..], &body].concat().into()
     }
 
-    fn assert_has_fields(written: &[u8], old: &str) {
-        let written: Value = serde_json::from_slice(written).unwrap();
-        let old: Value = serde_json::from_str(old).unwrap();
-        for (name, value) in old.as_object().unwrap() {
-            assert_eq!(&written[name], value, "{name}");
-        }
-    }
-
     #[test]
-    fn the_messages_of_level_1_are_read_and_their_fields_are_written() {
-        let json = Encoding::Json;
-        let old = r#"{"topic":"09090909-0909-0909-0909-090909090909","partition":1,"high_watermark":8,
-            "request":{"node":2,"broker_epoch":3,"leader_epoch":4,"number":5,"offset":9,"last_epoch":4,"acked_end":7,"confirmed":0}}"#;
-        let fetch: (FetchCall, KnownOffsets) = json.read_call(old.as_bytes()).unwrap();
-        assert_has_fields(&bytes_of(json.write_call(fetch)), old);
-
-        let old = r#"{"topic":"09090909-0909-0909-0909-090909090909","partition":1,
-            "ack":{"node":2,"broker_epoch":3,"leader_epoch":4,"acked_end":7}}"#;
-        let ack: (AckCall, ()) = json.read_call(old.as_bytes()).unwrap();
-        assert_has_fields(&bytes_of(json.write_call(ack)), old);
-
-        let old = r#"{"result":{"Err":"NotAReplica"},"log_start":3,"replicated_to":4,"message_ids":false}"#;
-        let head: Value = serde_json::from_str(old).unwrap();
-        let response = bytes_of(with_head(&head, Bytes::new()));
-        let (parts, units): ((FetchResult, LogDescription), _) =
-            json.read_response(response).unwrap();
-        assert_has_fields(&bytes_of(json.write_response(parts, units))[4..], old);
-    }
-
-    #[test]
-    fn the_compact_calls_of_level_2_keep_their_bytes() {
+    fn the_calls_keep_their_bytes() {
         let request = FetchRequest {
             node: NodeId(2),
             broker_epoch: 3,
@@ -247,7 +141,7 @@ mod tests {
         };
         let place = [&[16][..], &[9; 16], &[2]].concat();
         let rest = [4, 6, 8, 5, 12, 1, 14, 16, 9, 1, 10, 1, 11, 1, 24, 1, 26, 1];
-        let written = bytes_of(Encoding::Compact.write_call((fetch, known)));
+        let written = bytes_of(write_call(&(fetch, known)));
         assert_eq!(written, [&place[..], &rest].concat());
 
         let ack = AckCall {
@@ -260,12 +154,12 @@ mod tests {
                 acked_end: 5,
             },
         };
-        let written = bytes_of(Encoding::Compact.write_call((ack, ())));
+        let written = bytes_of(write_call(&ack));
         assert_eq!(written, [&place[..], &[4, 6, 8, 10]].concat());
     }
 
     #[test]
-    fn the_compact_responses_of_level_2_keep_their_bytes() {
+    fn the_responses_keep_their_bytes() {
         let log = LogDescription {
             first_kept: Offset(0),
             first_kept_ms: Some(1),
@@ -312,15 +206,22 @@ mod tests {
                 is_urgent: true,
             };
             let units = Bytes::from_static(b"units");
-            let written = bytes_of(Encoding::Compact.write_response((&head, &log), units.clone()));
-            let expected = [result_bytes, &[1, 1, 2, 1, 3, 1], &log_bytes, &units].concat();
-            assert_eq!(written, expected);
-            let ((read, read_log), read_units): ((FetchResult, LogDescription), _) =
-                Encoding::Compact.read_response(written).unwrap();
-            assert_eq!(
-                (read.result, &read_log, read_units),
-                (head.result, &log, units)
-            );
+            let position = Position {
+                offset: 7,
+                is_last: true,
+            };
+            for (encoding, start) in [(Encoding::Single, &[][..]), (Encoding::Pushed, &[14, 1])] {
+                let written =
+                    encoding.write_fetched(head.clone(), log.clone(), position, units.clone());
+                let written = bytes_of(written);
+                let expected = [start, result_bytes, &[1, 1, 2, 1, 3, 1], &log_bytes, &units];
+                assert_eq!(written, expected.concat());
+                let read = encoding.read_fetched(&written, position).unwrap();
+                assert_eq!(
+                    (&read.head.result, &read.log, &read.units),
+                    (&head.result, &log, &units)
+                );
+            }
         }
     }
 }

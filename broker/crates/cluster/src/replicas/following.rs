@@ -10,7 +10,7 @@ use common::{
 };
 use metadata::{Image, Metadata};
 use partition::{Registry, Replica};
-use peers::{Peer, level::Level};
+use peers::{Kind, Peer};
 use replication::{
     fetch::FetchResponse,
     follower::{self, Follower, Step},
@@ -22,7 +22,7 @@ use tokio::time::Instant;
 use tracing::{debug, error, info, warn};
 
 use super::{
-    encoding::{Encoding, Received},
+    encoding::{self, Encoding, Received},
     lacking_ids,
     messages::{
         AckCall, DESCRIPTION_VERSION, FETCH_WAIT, FetchCall, FetchResult, KnownOffsets, epochs_of,
@@ -172,8 +172,12 @@ impl ReplicaFetcher {
             log_start: Some(self.log().offsets().log_start.0),
             version: DESCRIPTION_VERSION,
         };
-        let encoding = Encoding::of(&self.metadata.image(), takes_pushes);
-        let payload = encoding.write_call((call, known));
+        let encoding = if takes_pushes {
+            Encoding::Pushed
+        } else {
+            Encoding::Single
+        };
+        let payload = encoding::write_call(&(call, known));
         let payload = payload.map_err(anyhow::Error::msg)?;
         let call = (self.next_peer()).start_call(encoding.fetch_kind(), payload, FETCH_TIMEOUT);
         let mut responses = call.await?;
@@ -182,13 +186,13 @@ impl ReplicaFetcher {
             let response = loop {
                 // Units that were synced after the request was made are acked at once.
                 offsets.mark_unchanged();
-                self.ack(encoding).await;
+                self.ack().await;
                 tokio::select! {
                     response = &mut response => break response?,
                     changed = offsets.changed() => changed.context("the log is closed")?,
                 }
             };
-            let received = encoding.read_fetched(response, only);
+            let received = encoding.read_fetched(&response, only);
             let began = Instant::now();
             self.on_response(received.map_err(anyhow::Error::msg)?, rates)
                 .await?;
@@ -285,7 +289,7 @@ impl ReplicaFetcher {
     }
 
     /// Tells the leader what was synced since the last fetch or ack.
-    async fn ack(&mut self, encoding: Encoding) {
+    async fn ack(&mut self) {
         let Some(ack) = self.follower.ack(&offsets_of(self.log())) else {
             return;
         };
@@ -295,9 +299,9 @@ impl ReplicaFetcher {
             partition: index,
             ack,
         };
-        if let Ok(payload) = encoding.write_call((call, ())) {
+        if let Ok(payload) = encoding::write_call(&call) {
             // If this fails, so does the fetch. The next one has the same offset.
-            let _ = self.peer.notify(encoding.ack_kind(), payload).await;
+            let _ = self.peer.notify(Kind::Ack, payload).await;
         }
     }
 
@@ -331,7 +335,7 @@ impl ReplicaFetcher {
                 if offsets.log_end == 0
                     && response.high_watermark > 0
                     && !self.is_in_sync(&image)
-                    && lacking_ids::may_be_compacted(&image, &self.replica, leader)
+                    && lacking_ids::may_be_compacted(&self.replica, leader)
                 {
                     lacking_ids::require_lacking_ids_in_metadata(
                         &self.registry,
@@ -356,7 +360,7 @@ impl ReplicaFetcher {
                 let misses_forget = leader.forgets_end.0 > offsets.high_watermark.max(covered_to.0);
                 let drops_ids = is_lost || misses_forget;
                 if follower::misses_records(&offsets, leader.first_kept.0, drops_ids)
-                    || lacking_ids::may_be_compacted(&image, &self.replica, leader)
+                    || lacking_ids::may_be_compacted(&self.replica, leader)
                 {
                     lacking_ids::require_lacking_ids_in_metadata(
                         &self.registry,
@@ -385,9 +389,7 @@ impl ReplicaFetcher {
             Step::Diverged => {
                 error!(%topic, partition = index, ?offsets, epochs = ?epochs(),
                     "the log differs from the leader's below the high watermark; the replica does not continue");
-                if image.level >= Level::REPAIRS
-                    && state.is_some_and(|state| repair::outvotes(state, self.registry.node_id()))
-                {
+                if state.is_some_and(|state| repair::outvotes(state, self.registry.node_id())) {
                     blocking::run_in_place(|| self.registry.reject_diverged(&self.replica))?;
                 }
                 bail!("the logs diverge below the high watermark");

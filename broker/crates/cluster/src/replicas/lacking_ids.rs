@@ -9,7 +9,6 @@ use anyhow::{Context, ensure};
 use common::units::PartitionKey;
 use metadata::Image;
 use partition::{Registry, Replica, Slot};
-use peers::level::Level;
 use replication::lacking_ids::expiry;
 use storage::log::LogDescription;
 
@@ -17,9 +16,8 @@ use storage::log::LogDescription;
 const MARGIN_MS: i64 = 10_000;
 
 /// Returns whether compaction may have removed records within their window, as a node that runs alone does.
-pub(super) fn may_be_compacted(image: &Image, replica: &Replica, leader: &LogDescription) -> bool {
-    image.level >= Level::COPIED_IDS
-        && (replica.config.compaction.is_some() || leader.compacted_to.0 > 0)
+pub(super) fn may_be_compacted(replica: &Replica, leader: &LogDescription) -> bool {
+    replica.config.compaction.is_some() || leader.compacted_to.0 > 0
 }
 
 /// Fails until the metadata says that this node lacks the message ids of the records that the leader has removed, unless they have expired.
@@ -37,24 +35,20 @@ pub(super) fn require_lacking_ids_in_metadata(
         .partition((key.topic, key.index))
         .context("the partition does not exist")?;
     let (node, now_ms) = (registry.node_id(), registry.now().0);
-    let copies_ids = image.level >= Level::COPIED_IDS;
     let mut removed_by = leader.first_kept_ms.unwrap_or(now_ms);
-    if may_be_compacted(image, &replica, leader) {
+    if may_be_compacted(&replica, leader) {
         removed_by = removed_by.max(replica.since_ms);
     }
     // This replica lacks more than its leader, whatever that lacks.
-    let of_leader = state
-        .lacking_ids
-        .get(&state.leader_id())
-        .filter(|_| copies_ids);
+    let of_leader = state.lacking_ids.get(&state.leader_id());
     let removed_by = of_leader.map_or(removed_by, |at| removed_by.max(at + 1));
     let until = expiry(removed_by, replica.config.dedup_window_ms);
     let has_ids = leader.message_ids && replica.keeps_message_ids();
-    if !has_ids || until <= now_ms || image.level < Level::LACKING_IDS {
+    if !has_ids || until <= now_ms {
         return Ok(());
     }
     // The report of an earlier copy can remove the mark, until the partition has another epoch.
-    let may_be_removed = copies_ids && state.is_intact(node);
+    let may_be_removed = state.is_intact(node);
     let is_reported = state.lacking_ids.get(&node) >= Some(&removed_by) && !may_be_removed;
     if !is_reported {
         replica.lacks_ids_to.store(removed_by + MARGIN_MS, Relaxed);

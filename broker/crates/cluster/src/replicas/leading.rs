@@ -11,7 +11,7 @@ use partition::{OffsetAndEpoch, Partition};
 use replication::{
     epochs::EpochHistory,
     fetch::{self, Ack, FetchOutcome, FetchRefusal, FetchRequest},
-    in_sync::{InSyncReplicas, LeaderLog, ReportedStart},
+    in_sync::{InSyncReplicas, LeaderLog},
     isr_change::{IsrProposal, IsrRefusal},
     partition::{ConfiguredPartition, Nodes},
     takeover::Takeover,
@@ -157,10 +157,7 @@ impl LedPartition {
             let mut state = self.state();
             let (log_end, now) = (log.offsets().log_end.0, millis(self.started));
             state.replicas.fetched(request, log_end, now);
-            let start = ReportedStart {
-                offset: known.log_start.unwrap_or(i64::MAX),
-                is_own: known.version == 0,
-            };
+            let start = known.log_start.unwrap_or(i64::MAX);
             if state.replicas.report_start(request.node, start) {
                 self.log_start_moved.notify_waiters();
             }

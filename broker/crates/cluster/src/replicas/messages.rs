@@ -28,7 +28,6 @@ pub(super) struct FetchCall {
     /// The bytes that the throttles have counted for the replica, and that it has not got yet.
     pub(super) prepaid: Option<usize>,
     /// Whether the replica has no units of this leader yet. A throttled one then gets only their size.
-    #[serde(default)]
     pub(super) is_first: bool,
 }
 
@@ -37,11 +36,9 @@ pub(super) struct FetchCall {
 pub(super) struct KnownOffsets {
     /// The leader's high watermark that the replica knows.
     pub(super) high_watermark: i64,
-    /// The replica's log start offset. Earlier releases do not send it.
-    #[serde(default)]
+    /// The replica's log start offset.
     pub(super) log_start: Option<i64>,
-    /// The version of [`storage::log::LogDescription`] that the replica follows; 0 in releases of level 1, which compute their own log start.
-    #[serde(default)]
+    /// The version of [`storage::log::LogDescription`] that the replica follows.
     pub(super) version: u32,
 }
 
@@ -54,7 +51,6 @@ pub(super) struct FetchResult {
     /// The size of the units that the replica gets after its pause.
     pub(super) announced: Option<usize>,
     /// Whether producers wait for the replica to get in sync, so that no throttle applies.
-    #[serde(default)]
     pub(super) is_urgent: bool,
 }
 
@@ -95,8 +91,7 @@ pub struct ReplicaBehind {
     pub node: NodeId,
     /// How many records the replica lacks.
     pub records: i64,
-    /// About how many bytes these records have. Earlier releases send none.
-    #[serde(default)]
+    /// About how many bytes these records have.
     pub bytes: i64,
     /// The bytes per second to which the leader limits the copy.
     #[serde(default)]

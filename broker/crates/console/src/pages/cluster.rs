@@ -37,7 +37,7 @@ pub(super) async fn page(visit: &Visit) -> Result<Page> {
         dl.tiles #figures data-live {
             (tile("Nodes", count(cluster.node_count), controller))
             (tile("Partitions", count(cluster.partition_count), format!("in {}", counted(cluster.topic_count, "topic"))))
-            (tile("Level", count(cluster.level.max(1)), format!("cluster {}", cluster.cluster_id)))
+            (tile("Level", count(cluster.level), format!("cluster {}", cluster.cluster_id)))
         }
         (card("nodes", "Nodes", &none, nodes.map(|nodes| node_table(visit, &nodes))))
         (card("moves", "Moves", &none, moves))

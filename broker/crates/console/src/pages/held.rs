@@ -192,7 +192,7 @@ pub(super) async fn counts_by_topic(
                 let topics = stats.topics.into_iter().map(|t| (t.topic, sum(&t.counts)));
                 (topics.collect(), stats.unavailable_partitions)
             }
-            // The list of topics has their totals, too. It needs no permission on the cluster, and works with earlier releases.
+            // The list of topics has their totals, too. It needs no permission on the cluster.
             Err(_) if from.or(to).is_none() => totals_by_topic(visit, &filter.topic).await?,
             Err(status) => return Err(status.into()),
         };

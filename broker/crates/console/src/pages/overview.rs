@@ -135,13 +135,11 @@ fn held_tiles(stats: &pb::GetScheduleStatsResponse) -> Markup {
 }
 
 fn rate_tiles(nodes: &[pb::Node]) -> Markup {
-    // A node of an earlier release reports no rates.
-    let mut states = nodes.iter().filter_map(|node| node.state.as_ref());
-    let rates = states.try_fold(pb::Rates::default(), |sum, state| Some(sum + state.rates?));
-    let rate = |show: fn(pb::Rates) -> String| rates.map_or("–".into(), show);
+    let rates = nodes.iter().filter_map(|node| node.state.as_ref()?.rates);
+    let rates = rates.fold(pb::Rates::default(), |sum, rates| sum + rates);
     html! {
-        (tile("Produced", rate(|r| per_second(r.produced_records)), rate(|r| bytes_per_second(r.produced_bytes))))
-        (tile("Delivered", rate(|r| per_second(r.delivered_records)), "held records"))
-        (tile("Consumed", rate(|r| bytes_per_second(r.consumed_bytes)), "by all consumers"))
+        (tile("Produced", per_second(rates.produced_records), bytes_per_second(rates.produced_bytes)))
+        (tile("Delivered", per_second(rates.delivered_records), "held records"))
+        (tile("Consumed", bytes_per_second(rates.consumed_bytes), "by all consumers"))
     }
 }

@@ -47,7 +47,7 @@ pub enum TransactionCall {
         /// The version of transactions that the producer expects, see `Support` of the Kafka API.
         support: u8,
     },
-    /// Asks for the ids of the producers whose commits these shards have decided, and that may lack markers. Needs level 4.
+    /// Asks for the ids of the producers whose commits these shards have decided, and that may lack markers.
     Committing(Vec<i32>),
 }
 

@@ -5,7 +5,6 @@ use std::{collections::BTreeMap, sync::Arc};
 use common::units::{NodeId, PartitionKey, Producer};
 use metadata::{CONSUMER_OFFSETS, Metadata};
 use partition::{Partition, Registry, Slot, firing::fire_loop::FireHandle};
-use peers::level::Level;
 use serde::{Deserialize, Serialize};
 use storage::{control::Marker, log::AppendError};
 
@@ -95,16 +94,13 @@ pub async fn write_here(
 ) -> Vec<Written> {
     let mut written = Vec::with_capacity(places.len());
     let mut waits = Vec::new();
-    // A replica of an earlier release would have another visible end.
-    let image = node.metadata.image();
-    let may_hide = image.level >= Level::HIDDEN_TRANSACTIONS || !image.has_members();
     for place in places {
         let appended = find(node, &place).and_then(|partition| {
             if place.0 == CONSUMER_OFFSETS {
                 let appended = node.groups.append_marker(place.1, producer, marker);
                 return appended.map_err(|e| failed(&e));
             }
-            let appended = partition.append_marker(producer, marker, may_hide, node.registry.now());
+            let appended = partition.append_marker(producer, marker, node.registry.now());
             let appended = appended.map_err(|e| refused(&e))?;
             if appended.arms {
                 node.fire.watch(&partition);

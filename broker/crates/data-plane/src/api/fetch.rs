@@ -265,7 +265,7 @@ impl Round {
             let wanted = (left, ask.upto, self.bytes == 0);
             let state = image.partition((key.topic, key.index));
             let verified = state
-                .is_some_and(|state| image.has_other_copy(state, broker.node_id))
+                .is_some_and(|state| state.has_other_copy(broker.node_id))
                 .then_some(&broker.verified_bytes);
             let read = read_records(source.log(), topic, asked, wanted, seen, verified)?;
             if ask.upto == ReadUpTo::Stable {

@@ -8,7 +8,6 @@ use std::sync::Arc;
 use common::units::{NodeId, PartitionKey};
 use metadata::{Image, PartitionState};
 use partition::{Replica, Slot};
-use peers::level::Level;
 
 use crate::Broker;
 
@@ -31,8 +30,7 @@ pub(super) fn preferred(
             .get(&node)
             .filter(|broker| broker.rack.as_deref() == Some(rack))
     };
-    // Followers of earlier releases would send the consumer back.
-    if image.level < Level::MAINTENANCE || in_rack(partition.leader_id()).is_some() {
+    if in_rack(partition.leader_id()).is_some() {
         return None;
     }
     let can_serve = |node: &NodeId| {
@@ -73,8 +71,6 @@ mod tests {
             broker.rack = Some(format!("r{id}"));
         }
         let mut partition = PartitionState::new(vec![NodeId(1), NodeId(2), NodeId(3)]);
-        assert_eq!(preferred(&image, &partition, "r2", "PLAINTEXT"), None);
-        image.level = Level::MAINTENANCE;
         let chosen =
             ["r1", "r2", "r3", "r4"].map(|rack| preferred(&image, &partition, rack, "PLAINTEXT"));
         assert_eq!(chosen, [None, Some(NodeId(2)), None, None]);

@@ -158,7 +158,7 @@ mod tests {
     use common::units::NodeId;
 
     use common::units::TopicId;
-    use metadata::Command;
+    use metadata::{Command, HeaderVersion};
 
     use super::*;
 
@@ -171,7 +171,7 @@ mod tests {
             topic_id: TopicId::from_u128(1),
             assignments: vec![vec![NodeId(1)]; partitions],
             configs: BTreeMap::new(),
-            level: image.level_of_new_topic(),
+            header_version: HeaderVersion::LATEST,
         });
         Arc::new(image)
     }

@@ -88,7 +88,6 @@ pub(super) async fn handle(
         version,
         acks,
         may_set_aside: true,
-        is_upgraded: image.has_schedule_level(),
         deadline: begun + timeout,
         hung_up: (acks != 0).then(|| caller.hung_up()),
     };

@@ -88,10 +88,6 @@ impl Service for KafkaService {
         }
     }
 
-    fn has_share_groups(&self) -> bool {
-        self.broker.metadata.image().allow_share_groups().is_ok()
-    }
-
     fn limits(&self) -> Limits {
         let config = self.broker.config.get();
         Limits {

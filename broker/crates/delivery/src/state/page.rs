@@ -11,7 +11,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use kafka_compat::fields::{FieldReader, FieldWriter};
 use storage::batch::BatchView;
 
-/// The version of a page with a copy. All others have version 0, which nodes of level 2 can read.
+/// The version of a page with a copy. All others have version 0.
 const WITH_COPIES: i16 = 1;
 
 /// Encoded pages by their numbers. An empty one is removed.

@@ -56,7 +56,7 @@ pub(crate) enum Operation {
     Change(Uuid, StateChange),
     /// Returns some pages from this number on.
     ReadPages(PartitionKey, u16),
-    /// Works like `Write`, and notes in the same batch that dead letters are redriven. Needs level 3.
+    /// Works like `Write`, and notes in the same batch that dead letters are redriven.
     WriteRedrive(PartitionKey, Box<Snapshot>, Pages, Vec<LetterPosition>),
 }
 

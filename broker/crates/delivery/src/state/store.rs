@@ -17,7 +17,7 @@ use futures::future::join_all;
 use kafka_compat::protocol::error::ResponseError as Kafka;
 use metadata::{Metadata, SHARE_GROUP_STATE};
 use partition::{Partition, Registry, Slot};
-use peers::{Kind, Payload, level::Level};
+use peers::{Kind, Payload};
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
@@ -189,11 +189,6 @@ impl StateStore {
             .chain(responses.into_iter().flatten().flatten());
         let (responded, results): (BTreeSet<_>, _) = all.unzip();
         (results, responded.len() >= shards.len())
-    }
-
-    /// Returns whether all nodes have [`Level::WORK_QUEUES`].
-    pub fn has_queue_level(&self) -> bool {
-        self.metadata.image().has_level(Level::WORK_QUEUES)
     }
 
     fn partition_count(&self, topic: TopicId) -> i32 {

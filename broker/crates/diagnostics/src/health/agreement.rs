@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use cluster::upgrade::{self, ComparedSettings, SettingsOfNodes, value_on_nodes};
 use common::units::NodeId;
 use metadata::Image;
 use peers::level::Level;
-use settings::{OF_CONTROLLER, SettingValues, join_address};
+use settings::{SettingValues, join_address};
 
 use super::{Problem, Reason, problem};
 use crate::report::{NoReport, Reports};
@@ -57,7 +58,7 @@ fn shared_addresses(image: &Image) -> impl Iterator<Item = Problem> {
     }
     advertised.retain(|_, nodes| nodes.len() > 1);
     advertised.into_iter().map(|((name, address), nodes)| {
-        let given = describe(&address, &nodes);
+        let given = value_on_nodes(&address, &nodes);
         let why = format!("it is {given}; give each node its own address");
         problem(Reason::SettingsDiffer, name, why)
     })
@@ -65,11 +66,10 @@ fn shared_addresses(image: &Image) -> impl Iterator<Item = Problem> {
 
 /// Checks whether the cluster can get the level of this release. Returns the shared settings of all nodes, or all reasons against it.
 pub fn check_upgrade(image: &Image, reports: &Reports) -> Result<SettingValues, Vec<String>> {
-    let mut reasons = Vec::from_iter(image.share_topic_conflict());
-    let mut settings = SettingValues::new();
+    let mut reasons = Vec::new();
     for node in image.brokers.keys() {
         match reports.get(node) {
-            Some(Ok(report)) if report.level >= Level::LATEST => settings.clone_from(&report.shared_settings),
+            Some(Ok(report)) if report.level >= Level::LATEST => {}
             Some(Ok(report)) => reasons.push(format!(
                 "node {node} runs version {}, which has level {}; upgrade it",
                 report.version, report.level
@@ -79,62 +79,51 @@ pub fn check_upgrade(image: &Image, reports: &Reports) -> Result<SettingValues, 
                 "node {node} does not respond, so its release is not known; start it, or run chronosctl cluster remove {node}"
             )),
         }
-        let of_node = image.broker_configs.get(&node.to_string());
-        for name in OF_CONTROLLER {
-            if of_node.is_some_and(|set| set.contains_key(name)) {
-                reasons.push(format!(
-                    "{name} is set for node {node} alone; with kafka-configs, delete it there, and set it for all brokers"
-                ));
-            }
-        }
     }
-    let differing = differing_settings(image, reports);
-    reasons.extend(differing.iter().map(ToString::to_string));
-    if reasons.is_empty() {
-        Ok(settings)
-    } else {
-        Err(reasons)
+    match upgrade::check_settings(image, &settings_of_nodes(image, reports)) {
+        Ok(shared) if reasons.is_empty() => return Ok(shared),
+        Ok(_) => {}
+        Err(refusals) => reasons.extend(refusals),
     }
+    Err(reasons)
 }
 
-/// Returns a problem for each setting of which nodes have different values. A node without a report counts with the values that it has declared.
+/// Returns the settings of all nodes. A node without a report counts with the values that it has declared.
+fn settings_of_nodes(image: &Image, reports: &Reports) -> SettingsOfNodes {
+    let of_node = |node: &NodeId| match reports.get(node) {
+        Some(Ok(report)) => report.settings.clone(),
+        _ => ComparedSettings {
+            shared: image
+                .shared_settings
+                .files
+                .get(node)
+                .cloned()
+                .unwrap_or_default(),
+            own: SettingValues::new(),
+        },
+    };
+    image
+        .brokers
+        .keys()
+        .map(|node| (*node, of_node(node)))
+        .collect()
+}
+
+/// Returns a problem for each setting of which nodes have different values.
 fn differing_settings(image: &Image, reports: &Reports) -> Vec<Problem> {
-    let mut settings: BTreeMap<&str, BTreeMap<&str, Vec<NodeId>>> = BTreeMap::new();
-    for node in image.brokers.keys() {
-        let files = match reports.get(node) {
-            Some(Ok(report)) => [Some(&report.shared_settings), Some(&report.own_settings)],
-            _ => [image.shared_settings.files.get(node), None],
-        };
-        for (name, value) in files.into_iter().flatten().flatten() {
-            let values = settings.entry(name.as_str()).or_default();
-            values.entry(value.as_str()).or_default().push(*node);
-        }
-    }
-    settings.retain(|_, values| values.len() > 1);
-    let problems = settings.into_iter().map(|(name, values)| {
-        let values: Vec<String> = values
-            .iter()
-            .map(|(value, nodes)| describe(value, nodes))
-            .collect();
+    let settings = settings_of_nodes(image, reports);
+    let problems = upgrade::differences(&settings).into_iter().map(|(name, values)| {
         let meanwhile = match image.shared_settings.agreed.get(name).map(String::as_str) {
             Some("") => "it counts as not set".to_owned(),
             Some(agreed) => format!("it counts as {agreed}"),
             None => "each node uses its own".to_owned(),
         };
         let why = format!(
-            "it is {}; give all nodes the same value, and reload or restart them (until then, {meanwhile})",
-            values.join(", and ")
+            "it is {values}; give all nodes the same value, and reload or restart them (until then, {meanwhile})"
         );
         problem(Reason::SettingsDiffer, name, why)
     });
     problems.collect()
-}
-
-fn describe(value: &str, nodes: &[NodeId]) -> String {
-    let value = if value.is_empty() { "not set" } else { value };
-    let noun = if nodes.len() == 1 { "node" } else { "nodes" };
-    let nodes: Vec<String> = nodes.iter().map(ToString::to_string).collect();
-    format!("{value} on {noun} {}", nodes.join(", "))
 }
 
 #[cfg(test)]
@@ -150,8 +139,10 @@ mod tests {
         let config = Config::new(load(None, &[], &set).unwrap()).unwrap();
         NodeReport {
             level: Level::LATEST,
-            shared_settings: config.shared_values(),
-            own_settings: config.own_values(),
+            settings: ComparedSettings {
+                shared: config.shared_values(),
+                own: config.own_values(),
+            },
             ..NodeReport::default()
         }
     }
@@ -186,9 +177,9 @@ mod tests {
         let mut image = Image::of_three_nodes(&[]);
         let all = reports(Ok(report(&[])));
         assert_eq!(reasons(&image, &all), [Reason::UpgradeNotFinished]);
-        let earlier = serde_json::from_str(r#"{"version":"0.1.0"}"#).unwrap();
+        let earlier = serde_json::from_str(r#"{"version":"0.4.0","level":4}"#).unwrap();
         for (third, expected) in [
-            (Ok(earlier), "node 3 runs version 0.1.0, which has level 1"),
+            (Ok(earlier), "node 3 runs version 0.4.0, which has level 4"),
             (Err(NoReport::Silent), "node 3 does not respond"),
             (Err(NoReport::Starting), "node 3 is starting"),
         ] {
@@ -198,7 +189,7 @@ mod tests {
             assert!(why.len() == 1 && why[0].contains(expected), "{why:?}");
         }
         let settings = check_upgrade(&image, &all).unwrap();
-        assert_eq!(settings, report(&[]).shared_settings);
+        assert_eq!(settings, report(&[]).settings.shared);
         let level = Level::LATEST;
         image.apply(Command::RaiseLevel { level, settings });
         assert_eq!(reasons(&image, &all), []);
@@ -234,10 +225,10 @@ mod tests {
 
     #[test]
     fn a_lost_node_that_keeps_a_value_from_being_agreed_is_named() {
-        let mut image = Image::of_three_nodes(&[NodeId(3)]);
+        let mut image = Image::of_three_nodes_at_first_level(&[NodeId(3)]);
         image.apply(Command::RaiseLevel {
             level: Level::LATEST,
-            settings: report(&["log.retention.ms=-1"]).shared_settings,
+            settings: report(&["log.retention.ms=-1"]).settings.shared,
         });
         let found = problems(&image, &reports(Err(NoReport::Silent)));
         let why = &found[0].message;

@@ -394,7 +394,7 @@ mod tests {
         let mut image = Image::of_three_nodes(&[NodeId(3)]);
         for ((name, replicas), id) in topics.iter().zip(1..) {
             image.apply(Command::CreateTopic {
-                level: peers::level::Level::FIRST,
+                header_version: metadata::HeaderVersion::FIRST,
                 name: (*name).into(),
                 topic_id: TopicId::from_u128(id),
                 assignments: vec![replicas.clone()],

@@ -3,7 +3,6 @@
 use common::units::{NodeId, PartitionKey};
 use data_plane::Broker;
 use metadata::{Image, PartitionState};
-use peers::level::Level;
 use replication::lacking_ids::Lack;
 use settings::topic_config::LOST_IDS;
 
@@ -28,11 +27,7 @@ pub(super) fn problems(broker: &Broker) -> Vec<Problem> {
         if is_offline && !is_served_elsewhere(broker, &image, key) {
             return None;
         }
-        let next = next_step(
-            &image,
-            image.partition((key.topic, key.index))?,
-            broker.node_id,
-        );
+        let next = next_step(image.partition((key.topic, key.index))?, broker.node_id);
         Some((
             key,
             format!("the log is damaged: {}; {next}", slot.damage()?),
@@ -88,15 +83,13 @@ pub(super) fn lost_ids(broker: &Broker) -> impl Iterator<Item = Problem> {
     })
 }
 
-fn next_step(image: &Image, partition: &PartitionState, node: NodeId) -> &'static str {
+fn next_step(partition: &PartitionState, node: NodeId) -> &'static str {
     let mut replicas = partition
         .replicas_before_move()
         .iter()
         .chain(&partition.isr);
     if replicas.all(|other| *other == node || partition.damaged.contains(other)) {
         "there is no other replica to copy from"
-    } else if image.level < Level::REPAIRS {
-        "it is repaired after chronosctl cluster finish-upgrade"
     } else {
         "it is copied again as soon as enough intact replicas are in sync"
     }

@@ -18,7 +18,7 @@ pub(super) fn problem_of(image: &Image, reports: &Reports, topic: &Topic) -> Opt
     let not_moving = topic.partitions.iter().filter(|p| p.reassignment.is_none());
     let name = topic.name.as_str();
     let defaults_to_two = |report: &NodeReport| {
-        let value = report.shared_settings.get(DEFAULT_REPLICAS);
+        let value = report.settings.shared.get(DEFAULT_REPLICAS);
         value.is_some_and(|value| value == "2")
     };
     let is_chosen = || {
@@ -60,7 +60,7 @@ mod tests {
     fn reason(lost: &[NodeId], own: &[(&str, &str)], default_replicas: &str) -> Option<Reason> {
         let mut image = Image::of_three_nodes(lost);
         image.apply(Command::CreateTopic {
-            level: peers::level::Level::FIRST,
+            header_version: metadata::HeaderVersion::FIRST,
             name: "t".into(),
             topic_id: TopicId::from_u128(1),
             assignments: vec![
@@ -72,10 +72,9 @@ mod tests {
                 .map(|(k, v)| ((*k).into(), (*v).into()))
                 .collect(),
         });
-        let report = NodeReport {
-            shared_settings: BTreeMap::from([(DEFAULT_REPLICAS.into(), default_replicas.into())]),
-            ..NodeReport::default()
-        };
+        let mut report = NodeReport::default();
+        report.settings.shared =
+            BTreeMap::from([(DEFAULT_REPLICAS.into(), default_replicas.into())]);
         let reports = Reports::from([(NodeId(1), Ok(report))]);
         problem_of(&image, &reports, &image.topics["t"]).map(|problem| problem.reason)
     }

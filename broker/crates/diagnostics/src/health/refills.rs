@@ -92,7 +92,7 @@ mod tests {
     fn a_partition_without_a_leader_proves_nothing() {
         let (mut image, first_sync) = (Image::of_three_nodes(&[]), FirstSync::default());
         image.apply(metadata::Command::CreateTopic {
-            level: peers::level::Level::FIRST,
+            header_version: metadata::HeaderVersion::FIRST,
             name: "t".into(),
             topic_id: common::units::TopicId::from_u128(1),
             assignments: vec![vec![NodeId(1), NodeId(2), NodeId(3)]],

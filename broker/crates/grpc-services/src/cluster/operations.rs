@@ -2,21 +2,15 @@
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
-use cluster::{
-    ClusterMember,
-    layout::{self, Moves},
-    stop_check,
-};
+use cluster::{ClusterMember, layout::Moves, stop_check};
 use common::{Retry, units::NodeId};
 use data_plane::Broker;
 use diagnostics::{
     fewer_replicas, health,
     report::{self, NoReport, Reports},
 };
-use kafka_handlers::min_insync;
-use metadata::{Command, Image, NO_MAJORITY};
+use metadata::{Image, NO_MAJORITY};
 use proto::admin::v1::{self as pb, plan_moves_request::Operation};
-use settings::MIN_INSYNC;
 use tokio::time::{Instant, timeout_at};
 use tonic::{Code, Status};
 
@@ -81,23 +75,7 @@ pub(super) async fn replicate(
     let member = member(broker).await?;
     let Plan { image, moves, .. } =
         plan(broker, &Operation::ReplicateTopics(request.clone())).await?;
-    let (topics, wanted) = (
-        plans::topics(&image, &request.topics)?,
-        layout::replicas_max(&image),
-    );
-    for topic in &topics {
-        let grows = moves.iter().any(|((id, _), _)| *id == topic.id);
-        let value = min_insync(broker, wanted).filter(|_| grows && !topic.internal);
-        let value = value.filter(|_| !topic.configs.contains_key(MIN_INSYNC));
-        if let Some(value) = value {
-            let command = Command::AlterTopicConfig {
-                topic_id: topic.id,
-                changes: [(MIN_INSYNC.to_owned(), Some(value))].into(),
-            };
-            let changed = broker.metadata.propose(command).await;
-            changed.map_err(|error| not_agreed(error.to_string()))?;
-        }
-    }
+    let topics = plans::topics(&image, &request.topics)?;
     begin(member, moves).await?;
     let chosen: BTreeSet<_> = topics.iter().map(|topic| topic.id).collect();
     let image = broker.metadata.image();

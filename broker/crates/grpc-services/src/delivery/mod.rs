@@ -50,13 +50,6 @@ impl Service {
             return Err(invalid("credits", format!("must be at most {CREDITS_MAX}")));
         }
         let image = self.0.metadata.image();
-        image.allow_share_groups().map_err(|why| {
-            status(
-                Code::FailedPrecondition,
-                "UNSUPPORTED_VERSION",
-                why.to_string(),
-            )
-        })?;
         let topic = image
             .topics
             .get(&request.topic)

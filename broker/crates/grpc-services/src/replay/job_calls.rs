@@ -239,7 +239,7 @@ pub(super) async fn get(broker: &Broker, id: &str) -> Result<pb::ReplayJob, Stat
         .map_err(|error| job_status(&error))
 }
 
-/// Lists a page of jobs, sorted by id. A request without a page size gets all jobs at once, since older clients know no pages; the jobs
+/// Lists a page of jobs, sorted by id. A request without a page size gets all jobs at once; the jobs
 /// lack their offsets if the response would be larger than clients accept.
 pub(super) fn list(
     jobs: &[ReplayJob],

@@ -34,7 +34,7 @@ pub(crate) fn replay_status(error: &ReplayError) -> Status {
             errors::not_leader(format!("{message}; continue with the resume token"))
         }
         ReplayError::Deleted => topic_not_found(message),
-        ReplayError::Token | ReplayError::OldToken => invalid("resume_token", message),
+        ReplayError::Token => invalid("resume_token", message),
         ReplayError::Read(_, ReadError::Corrupt { .. }) | ReplayError::Damaged { .. } => {
             status(Code::DataLoss, "STORAGE", message)
         }

@@ -4,14 +4,12 @@ use std::{collections::BTreeSet, time::Duration};
 
 use common::units::NodeId;
 use futures::future::join_all;
-use metadata::Image;
-use peers::level::Level;
 use prost::Message;
 use proto::admin::v1 as pb;
 use tokio::time::timeout;
 use tonic::{Status, codegen::http};
 
-use super::{Cluster, call::Call, divided::all_leaders, leader_of, response};
+use super::{Cluster, call::Call, divided::all_leaders, response};
 use crate::data::Body;
 
 const GET: &str = "/chronos.admin.v1.ForwardService/GetForwardJob";
@@ -93,14 +91,14 @@ impl Cluster {
             None => self.add_counts(job, controller).await,
             Some(true) if !job.deliveries_wait => {
                 let parts = self.ask_leaders(&job.job_id, controller).await;
-                job.deliveries_wait = parts.iter().any(|(_, part)| part.deliveries_wait);
+                job.deliveries_wait = parts.iter().any(|part| part.deliveries_wait);
             }
             Some(_) => {}
         }
     }
 
     /// Returns a job as each of the other leaders knows it. Leaves out those that do not respond.
-    async fn ask_leaders(&self, job_id: &str, controller: NodeId) -> Vec<(NodeId, pb::ForwardJob)> {
+    async fn ask_leaders(&self, job_id: &str, controller: NodeId) -> Vec<pb::ForwardJob> {
         let (leaders, _) = all_leaders(&self.image());
         let request = pb::GetForwardJobRequest {
             job_id: job_id.to_owned(),
@@ -110,7 +108,7 @@ impl Cluster {
             .filter(|node| *node != controller)
             .map(|node| {
                 let part = self.ask::<_, pb::GetForwardJobResponse>(node, GET, request.clone());
-                async move { Some((node, timeout(LEADER_TIMEOUT, part).await.ok()?.ok()?.job?)) }
+                async move { timeout(LEADER_TIMEOUT, part).await.ok()?.ok()?.job }
             });
         join_all(parts.collect::<Vec<_>>())
             .await
@@ -120,10 +118,7 @@ impl Cluster {
     }
 
     async fn add_counts(&self, job: &mut pb::ForwardJob, controller: NodeId) {
-        let image = self.image();
-        self.name_leader(job, controller, &image);
-        for (node, mut part) in self.ask_leaders(&job.job_id, controller).await {
-            self.name_leader(&mut part, node, &image);
+        for part in self.ask_leaders(&job.job_id, controller).await {
             add(job, &part);
         }
         let uncounted = job
@@ -133,23 +128,6 @@ impl Cluster {
         for partition in uncounted.filter(|partition| partition.problem.is_empty()) {
             partition.problem = "its leader has not answered, so its records do not count as behind; see chronosctl cluster health".into();
         }
-    }
-
-    /// Names the partitions that a node of level 1 has counted. It does not do so itself.
-    fn name_leader(&self, job: &mut pb::ForwardJob, node: NodeId, image: &Image) {
-        if self.nodes_below(Level::FORWARD_REPORTS).contains(&node) {
-            for partition in &mut job.partitions {
-                partition.leader_id = leader_of(image, &partition.topic, partition.partition)
-                    .filter(|leader| *leader == node)
-                    .map(|leader| leader.0);
-            }
-        }
-    }
-
-    /// Returns the nodes whose releases lack a level.
-    pub(super) fn nodes_below(&self, level: Level) -> Vec<NodeId> {
-        let member = self.nodes.broker.member.as_ref();
-        member.map_or_default(|member| member.levels().nodes_below(level))
     }
 
     /// Gives the report of a worker to the controller, and then to the other nodes. They get the progress in all partitions, since they may have
@@ -177,10 +155,8 @@ impl Cluster {
         report.partitions = known
             .chain(std::mem::take(&mut report.partitions))
             .collect();
-        // A release of level 1 would save what it gets in the metadata.
-        let earlier = self.nodes_below(Level::FORWARD_REPORTS);
         for (node, _) in self.image().live_brokers() {
-            if node != controller && !earlier.contains(&node) {
+            if node != controller {
                 let (cluster, path, report) =
                     (self.clone(), call.path().to_owned(), report.clone());
                 tokio::spawn(async move {

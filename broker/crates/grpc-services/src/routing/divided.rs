@@ -34,11 +34,6 @@ pub(super) trait Divided: Message + Default + Clone + 'static {
         false
     }
 
-    /// Returns whether [`Divided::merge`] must see the response of a single leader, too.
-    fn is_checked(&self) -> bool {
-        false
-    }
-
     /// Returns the request for some of the partitions. `others` has the partitions that are asked for elsewhere.
     fn part(&self, partitions: &[i32], _others: &[i32]) -> Result<Self, Status> {
         let mut part = self.clone();
@@ -179,7 +174,7 @@ impl Cluster {
         let mut progress = Progress::default();
         loop {
             let image = attempts.image();
-            let is_whole = !topic.is_empty() && progress.left.is_none() && !request.is_checked();
+            let is_whole = !topic.is_empty() && progress.left.is_none();
             let response = match self.only_leader(&image, topic, request.partitions()) {
                 Some(leader) if is_whole => self.send(leader, call.request()).await,
                 _ => response(

@@ -160,9 +160,7 @@ impl Part {
                 RecordOrder::Held(at.due.0, partition, offset, at.due.0)
             }
             // A record that was delivered meanwhile comes at the position of its token. Otherwise a resumed stream would repeat those that overtook it.
-            Some(at) if !is_held => RecordOrder::Held(at.due.0, at.partition, at.id.0, timestamp),
-            // Earlier releases do not name each record in the position before it.
-            Some(_) => RecordOrder::Held(timestamp, partition, offset, timestamp),
+            Some(at) => RecordOrder::Held(at.due.0, at.partition, at.id.0, timestamp),
             None if self.is_merged => RecordOrder::Log(timestamp, partition.into()),
             None => RecordOrder::Log(partition.into(), 0),
         };

@@ -167,24 +167,11 @@ impl Divided for pb::GetScheduleStatsRequest {
 
     partitions_in!(request);
 
-    fn is_checked(&self) -> bool {
-        self.start_time.is_some()
-    }
-
     fn merge(
         &self,
         parts: Vec<(Self, Self::Response)>,
         unavailable: i32,
     ) -> Result<Self::Response, Status> {
-        if let Some(start) = &self.start_time {
-            let start = conversions::timestamp(conversions::to_ms("start_time", start)?);
-            let mut firsts = parts.iter().filter_map(|(_, part)| part.buckets.first());
-            if firsts.any(|first| first.end_time != Some(start)) {
-                return Err(Status::unimplemented(
-                    "a leader runs a release without start_time",
-                ));
-            }
-        }
         let mut parts = parts.into_iter().map(|(_, part)| part);
         let mut sum = parts.next().unwrap_or_default();
         sum.unavailable_partitions += unavailable;

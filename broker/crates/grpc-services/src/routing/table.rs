@@ -195,8 +195,10 @@ impl Cluster {
     async fn finish_upgrade(&self, call: &Call) -> http::Response<Body> {
         let broker = &self.nodes.broker;
         self.relay(call, |image| {
-            Some(broker.controller(image))
-                .filter(|node| !self.nodes_below(Level::LATEST).contains(node))
+            let member = broker.member.as_ref();
+            let earlier =
+                member.map_or_default(|member| member.levels().nodes_below(Level::LATEST));
+            Some(broker.controller(image)).filter(|node| !earlier.contains(node))
         })
         .await
     }

@@ -39,7 +39,7 @@ pub(super) async fn upsert(
     let topic = image.topics.get(&request.topic);
     let topic =
         topic.ok_or_else(|| topic_not_found(format!("there is no topic '{}'", request.topic)))?;
-    // In a cluster, the node that got the call has searched. One of release 0.2.0 has not, but this node lacks the other partitions.
+    // In a cluster, the node that got the call has searched.
     let stored = if broker.member.is_none() {
         get(broker, placement::search(&request)).await?
     } else {

@@ -13,7 +13,6 @@ use partition::{
     held::read::HeldRecord,
     undo::{CancelScan, Cancels, CopyTarget, ImportRules, Imported, Originals, Overdue, Undo},
 };
-use peers::level::Level;
 use proto::admin::v1::{self as pb, copy_scheduled_messages_request::Source};
 use tokio::{sync::OwnedSemaphorePermit, task::AbortHandle, time::sleep};
 use tokio_util::sync::CancellationToken;
@@ -159,14 +158,6 @@ pub(super) async fn respond(
 
 /// Returns the hash of the message ids of a partition. Fails if it takes no copies.
 fn hash_of_ids(image: &Image, partition: &Partition) -> Result<MessageIdHash, Status> {
-    if image.has_members() {
-        let allowed = image
-            .level
-            .require(Level::COPIED_IDS, format_args!("copying held records"));
-        allowed.map_err(|error| {
-            status(Code::FailedPrecondition, "LEVEL_TOO_LOW", error.to_string())
-        })?;
-    }
     let is_internal = image
         .topic_by_id(partition.key.topic)
         .is_some_and(|topic| topic.internal);

@@ -30,7 +30,7 @@ pub(super) async fn wait(broker: &Broker, partitions: &[Arc<Partition>]) -> Resu
         partitions.iter().flat_map(producers).collect()
     };
     let mut awaited = undecided();
-    if awaited.is_empty() || !broker.metadata.image().has_cancel_level() {
+    if awaited.is_empty() {
         return Ok(());
     }
     let mut why = "its coordinator does not respond".to_owned();

@@ -8,19 +8,18 @@ use partition::held::{
     read::HeldRecord,
     search::{LogPosition, Searcher},
 };
-use peers::level::Level;
 use proto::admin::v1 as pb;
 use scheduler::ENDED;
 use storage::record::Record;
 use tokio::time::Instant;
-use tonic::{Code, Status};
+use tonic::Status;
 
 use super::{
     filter::Filter,
     page::{message, without_large_parts},
 };
 use crate::{
-    errors::{held_status, invalid, status},
+    errors::{held_status, invalid},
     lookup,
     pages::{self, PAGE_BYTES_MAX, Place},
 };
@@ -111,21 +110,10 @@ pub(super) fn respond(
     broker: &Broker,
     request: &pb::SearchScheduledMessagesRequest,
 ) -> Result<pb::SearchScheduledMessagesResponse, Status> {
-    let (filter, image) = (
-        Filter::new(broker, request.filter.as_ref())?,
-        broker.metadata.image(),
-    );
+    let filter = Filter::new(broker, request.filter.as_ref())?;
     let [partition] = filter.partitions.as_slice() else {
         return Err(invalid("filter.partitions", "must have one partition"));
     };
-    if image.has_members() {
-        let allowed = image
-            .level
-            .require(Level::SEARCHES, format_args!("searching held records"));
-        allowed.map_err(|error| {
-            status(Code::FailedPrecondition, "LEVEL_TOO_LOW", error.to_string())
-        })?;
-    }
     lookup::check_end(partition)?;
     let log = format!("{}/{}", partition.key.topic, partition.key.index).into_bytes();
     let from = match request.page_token.as_str() {

@@ -41,7 +41,6 @@ use metadata::{
     BridgeCommand, BridgeJob, BridgeProgress, Command, Metadata, MetadataError, Outcome,
 };
 use partition::{Partition, Registry};
-use peers::level::Level;
 use settings::{ForwardOptions, LiveConfig};
 
 /// The highest number of jobs.
@@ -227,23 +226,12 @@ impl BridgeJobs {
         self.job(id).and_then(known)
     }
 
-    /// Fails if the level of the cluster or another job excludes a job.
+    /// Fails if the settings or another job exclude a job.
     fn check_fit(&self, id: &str, options: &ForwardOptions) -> Result<(), BridgeError> {
         let image = self.metadata.image();
-        if let Some(pull) = options.pull.as_ref().filter(|_| image.has_members()) {
-            let allowed = if pull.waits() {
-                (image.level).require(Level::INBOX_WAITS, format_args!("waiting for the inbox"))
-            } else {
-                (image.level).require(Level::PULL_JOBS, format_args!("a pull job"))
-            };
-            allowed.map_err(|error| BridgeError::Conflict(error.to_string()))?;
-        }
         if let Some(after_ms) = options.pull.as_ref().and_then(|pull| pull.after_ms) {
             common::record_defaults::check_delay(after_ms, self.config.get().schedule_max_delay_ms)
                 .map_err(BridgeError::Conflict)?;
-        }
-        if let Some(option) = options.option_of_level_4() {
-            self.require_requests(option)?;
         }
         let conflict = image
             .bridge_jobs

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use common::units::PartitionKey;
 use metadata::{BridgeCommand, Command, Outcome, PullState, Topic};
 use partition::Slot;
-use peers::level::Level;
 use proto::admin::v1::SavePullStateRequest;
 use settings::{ForwardOptions, PullOptions};
 
@@ -21,7 +20,7 @@ impl BridgeJobs {
         if let Some(pull) = &mut options.pull {
             let image = self.metadata.image();
             let known = (image.bridge_jobs.get(id)).and_then(|job| job.options.pull.as_ref());
-            let default = known.map_or(image.has_level(Level::INBOX_WAITS), PullOptions::waits);
+            let default = known.is_none_or(PullOptions::waits);
             pull.waits_for_inbox = pull.waits_for_inbox.unwrap_or(default).then_some(true);
         }
         options
@@ -67,22 +66,6 @@ impl BridgeJobs {
     ) -> Result<(), BridgeError> {
         let (id, version) = (request.job_id.as_str(), request.version);
         let image = self.metadata.image();
-        let of_job = (image.bridge_jobs.get(id)).and_then(|job| job.options.pull.as_ref());
-        // The last save of a worker whose job has just changed is accepted: it says how many partitions the inbox has.
-        if of_job.is_some_and(PullOptions::waits)
-            && !of_worker.waits()
-            && request.inbox_partitions.is_none()
-        {
-            return Err(BridgeError::Conflict(format!(
-                "the deliveries of the job {id} wait for its inbox, which needs a worker of release 0.4.0 or later; upgrade this chronosctl, or repeat pull start with --replace --wait-for-inbox=false"
-            )));
-        }
-        if of_job.is_some_and(|pull| pull.after_ms.is_some()) && request.inbox_partitions.is_none()
-        {
-            return Err(BridgeError::Conflict(format!(
-                "the job {id} delays its records, which needs a worker of release 0.4.0 or later; upgrade this chronosctl"
-            )));
-        }
         if version == 0
             && self.pull_state(id, of_worker)?.version == 0
             && image.pull_states.len() >= STATES_MAX

@@ -1,14 +1,12 @@
 //! Stores the requests of operators. A worker finds its request in the response to a report, and has the outcome in a later report.
 
 use metadata::{BridgeCommand, JobAction, JobRequest};
-use peers::level::Level;
 
 use super::{BridgeError, BridgeJobs};
 
 impl BridgeJobs {
     /// Replaces the request of a job. Returns the id of the new one.
     pub async fn request(&self, id: &str, action: JobAction) -> Result<i64, BridgeError> {
-        self.require_requests("a seek or redrive")?;
         let job = self.job(id)?;
         let progress = self.live(&job).progress;
         let is_seek = |action| matches!(action, JobAction::Seek(_));
@@ -34,15 +32,5 @@ impl BridgeJobs {
         };
         self.propose(id, command).await?;
         Ok(request.id)
-    }
-
-    /// Fails if the level of the cluster does not allow a feature that has come with requests.
-    pub(super) fn require_requests(&self, feature: &str) -> Result<(), BridgeError> {
-        let image = self.metadata.image();
-        if !image.has_members() {
-            return Ok(());
-        }
-        let allowed = (image.level).require(Level::JOB_REQUESTS, format_args!("{feature}"));
-        allowed.map_err(|error| BridgeError::Conflict(error.to_string()))
     }
 }

@@ -50,10 +50,7 @@ pub enum ReplayError {
     /// The topic was deleted.
     #[error("the topic was deleted")]
     Deleted,
-    /// The resume token belongs to another request, or is damaged.
-    #[error("it belongs to another request, or is damaged")]
+    /// The resume token belongs to another request, is damaged, or lacks a part.
+    #[error("it belongs to another request, or is damaged or too old; start a new stream")]
     Token,
-    /// The resume token was created by an earlier release and lacks the positions for held records.
-    #[error("an earlier release made it, which did not say enough: begin anew")]
-    OldToken,
 }

@@ -147,7 +147,7 @@ impl Replay {
             held,
         } = Token::open(token, request).ok_or(ReplayError::Token)?;
         if plan.future && held.len() != places.len() {
-            return Err(ReplayError::OldToken);
+            return Err(ReplayError::Token);
         }
         // Partitions that were added later are not part of the replay.
         if places.len() > partitions.len() {

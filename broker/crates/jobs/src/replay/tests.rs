@@ -268,14 +268,14 @@ fn a_replay_waits_for_uncommitted_changes() {
     assert!(ended.to_string().contains(&poisoned), "{ended}");
 }
 
-/// Tokens of earlier releases do not have each partition's position among the held records.
+/// A program can still have such a token from an early release.
 #[test]
 fn a_token_without_positions_of_held_records_is_refused() {
     let world = World::new();
     let token = crate::page_token::seal("0.0-0;0-0-0", b"");
     let partitions = vec![Arc::clone(&world.partition)];
     let resumed = Replay::resume(partitions, with_future(), &token, b"");
-    assert!(matches!(resumed, Err(ReplayError::OldToken)));
+    assert!(matches!(resumed, Err(ReplayError::Token)));
 }
 
 #[test]

@@ -23,7 +23,7 @@ pub struct Token {
     /// replay.
     pub(super) next: Option<Position>,
     /// The position in each log from which on changes of held records matter. Empty if held records are not part of the
-    /// replay, and in tokens of earlier releases.
+    /// replay.
     pub(super) held: Vec<LogPosition>,
 }
 

@@ -6,7 +6,6 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use openraft::{
     OptionalSend, RaftNetworkFactory, RaftNetworkV2,
-    async_runtime::watch::WatchReceiver,
     errors::{RPCError, ReplicationClosed, StreamingError, Unreachable},
     network::{Backoff, RPCOption},
     raft::{
@@ -22,7 +21,7 @@ use serde::{
 use tokio::sync::watch;
 
 use super::{
-    messages::{AppendResponse, VoteCall},
+    messages::AppendResponse,
     types::{RaftId, RaftNode, Snapshot, SnapshotMeta, Types, Vote},
 };
 use crate::{handle::Metadata, image::Image};
@@ -152,12 +151,8 @@ impl RaftNetworkV2<Types> for RaftPeer {
         rpc: VoteRequest<Types>,
         option: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
-        self.call_json(
-            (Purpose::Raft, Kind::Vote),
-            &VoteCall::from(rpc),
-            option.hard_ttl(),
-        )
-        .await
+        self.call_json((Purpose::Raft, Kind::Vote), &rpc, option.hard_ttl())
+            .await
     }
 
     async fn pre_vote(
@@ -165,12 +160,8 @@ impl RaftNetworkV2<Types> for RaftPeer {
         rpc: VoteRequest<Types>,
         option: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
-        self.call_json(
-            (Purpose::Raft, Kind::PreVote),
-            &VoteCall::from(rpc),
-            option.hard_ttl(),
-        )
-        .await
+        self.call_json((Purpose::Raft, Kind::PreVote), &rpc, option.hard_ttl())
+            .await
     }
 
     async fn full_snapshot(
@@ -221,8 +212,8 @@ impl Metadata {
                     let request = self.parse_entries(&payload).await?;
                     reply(raft.append_entries(request).await.map(AppendResponse::from))
                 }
-                Kind::Vote => reply(raft.vote(self.parse_vote(&payload)?).await),
-                Kind::PreVote => reply(raft.pre_vote(self.parse_vote(&payload)?).await),
+                Kind::Vote => reply(raft.vote(self.parse(&payload)?).await),
+                Kind::PreVote => reply(raft.pre_vote(self.parse(&payload)?).await),
                 Kind::TransferLeader => {
                     let request = self.parse(&payload)?;
                     self.note_hand_over();
@@ -246,11 +237,6 @@ impl Metadata {
     fn parse<T: DeserializeOwned>(&self, payload: &[u8]) -> Result<T, String> {
         let request = serde_json::from_slice(payload).map_err(|error| error.to_string())?;
         self.check_target(request)
-    }
-
-    fn parse_vote(&self, payload: &[u8]) -> Result<VoteRequest<Types>, String> {
-        let own = self.raft.metrics().borrow_watched().vote;
-        Ok(self.parse::<VoteCall>(payload)?.into_request(own))
     }
 
     /// Parses a call that has entries. If they cannot be read, the metadata log ends, and with it the process: its metadata would stand still for good.
@@ -305,8 +291,8 @@ mod tests {
         ] {
             assert_stored_form::<AppendResponse>(&answer);
         }
-        assert_stored_form::<VoteCall>(
-            &json!({"vote": vote, "last_log_id": log_id, "leadership_transfer": true}),
+        assert_stored_form::<VoteRequest<Types>>(
+            &json!({"vote": vote, "last_log_id": log_id, "leadership_transfer_from": vote}),
         );
         assert_stored_form::<VoteResponse<Types>>(
             &json!({"vote": vote, "vote_granted": true, "last_log_id": log_id}),

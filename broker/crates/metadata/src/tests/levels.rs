@@ -29,6 +29,11 @@ fn image_of_level(level: u32) -> Value {
 async fn a_command_above_the_level_is_refused_by_the_proposing_node_and_by_the_leader() {
     let dir = tempfile::tempdir().unwrap();
     let metadata = Metadata::open(dir.path(), options()).await.unwrap();
+    let members = Command::ChangeCluster(ClusterChange {
+        brokers: Image::of_three_nodes(&[]).brokers,
+        ..ClusterChange::default()
+    });
+    metadata.propose(members).await.unwrap();
     let version = metadata.image().version;
     let raise = Command::RaiseLevel {
         level: Level::LATEST,
@@ -52,7 +57,7 @@ async fn a_command_above_the_level_is_refused_by_the_proposing_node_and_by_the_l
 
 #[test]
 fn the_first_level_stores_nothing_new() {
-    let image = json!(Image::of_three_nodes(&[]));
+    let image = json!(Image::of_three_nodes_at_first_level(&[]));
     assert_eq!(
         (image.get("level"), image.get("shared_settings")),
         (None, None)

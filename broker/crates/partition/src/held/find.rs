@@ -93,8 +93,7 @@ impl HeldRecords {
             let cancelled = state.locate_all(&cancels, &places)?;
             let replaced = self.waiting_under(&mut state, &accepted.keys, &keyed, &places)?;
             match cancelled.zip(replaced) {
-                Some((mut cancelled, replaced)) => {
-                    cancelled.retain(|entry| self.can_change(&state, entry.key.id));
+                Some((cancelled, replaced)) => {
                     let (replaced_keys, replaced) = replaced.into_iter().unzip();
                     return Ok((
                         state,

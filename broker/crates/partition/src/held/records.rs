@@ -7,7 +7,7 @@ use std::sync::{
 
 use common::{
     blocking,
-    units::{Offset, PartitionKey, ScheduleId, TimestampMs},
+    units::{Offset, PartitionKey, TimestampMs},
 };
 use parking_lot::{Condvar, Mutex, MutexGuard};
 use scheduler::StoreOptions;
@@ -37,10 +37,6 @@ pub struct HeldRecords {
     pub(super) keys: Arc<KeyIndex>,
     /// Whether the partition had schedule keys when it was opened.
     pub(crate) had_keys: bool,
-    /// Whether all nodes know ended schedules, and the gaps in the states of schedules.
-    pub(super) has_ended_level: AtomicBool,
-    /// See [`Self::has_cancel_level`].
-    has_cancel_level: AtomicBool,
     /// See [`Self::has_other_copy`].
     pub(super) has_other_copy: AtomicBool,
     state: Mutex<HeldState>,
@@ -73,8 +69,6 @@ impl HeldRecords {
             log,
             had_keys: keys.is_ahead(key, Offset(0)).map_err(RecoveryError::Keys)?,
             keys,
-            has_ended_level: AtomicBool::new(false),
-            has_cancel_level: AtomicBool::new(false),
             has_other_copy: AtomicBool::new(false),
             state: Mutex::new(state),
             hand_emptied: Condvar::new(),
@@ -85,22 +79,6 @@ impl HeldRecords {
     /// Returns the log of the partition.
     pub fn log(&self) -> &Arc<Log> {
         &self.log
-    }
-
-    /// Returns whether all nodes have `Level::CANCELS`.
-    pub fn has_cancel_level(&self) -> bool {
-        self.has_cancel_level.load(Ordering::Relaxed)
-    }
-
-    /// Sets the result of [`Self::has_cancel_level`].
-    pub(crate) fn set_cancel_level(&self, has_level: bool) {
-        self.has_cancel_level.store(has_level, Ordering::Relaxed);
-        self.log.set_waits_for_hidden(!has_level);
-    }
-
-    /// Returns whether all replicas would apply a CANCEL of this record. Those of release 0.3.0 ignore one that comes before the record's marker.
-    pub(crate) fn can_change(&self, state: &HeldState, id: ScheduleId) -> bool {
-        self.has_cancel_level() || !state.is_undecided(id)
     }
 
     pub(super) fn offsets(&self) -> Offsets {

@@ -1,6 +1,6 @@
 //! Reads the schedules of held records, and lets upserts take over from them.
 
-use std::{collections::HashMap, sync::atomic::Ordering};
+use std::collections::HashMap;
 
 use bytes::Bytes;
 use common::units::TimestampMs;
@@ -82,24 +82,6 @@ impl Loader<'_> {
 }
 
 impl HeldRecords {
-    /// Returns whether the level of the cluster allows ended schedules, and gaps in the states of schedules.
-    pub(crate) fn has_ended_level(&self) -> bool {
-        self.has_ended_level.load(Ordering::Relaxed)
-    }
-
-    /// Sets the result of [`Self::has_ended_level`].
-    pub(crate) fn set_ended_level(&self, has_level: bool) {
-        self.has_ended_level.store(has_level, Ordering::Relaxed);
-    }
-
-    /// Returns a change of a schedule that all nodes of the cluster understand.
-    pub(crate) fn within_level(&self, schedule: &Schedule, changed: Changed, now: i64) -> Changed {
-        if self.has_ended_level() {
-            return changed;
-        }
-        schedule.without_gap(changed, now)
-    }
-
     /// Gives the schedules of a batch the occurrences, counts and pauses of the records that they replace. Returns the number of waiting
     /// occurrences that they drop. Blocks on the disk.
     pub(crate) fn take_over(
@@ -125,34 +107,11 @@ impl HeldRecords {
         let planned = accepted.plan_upserts(|upsert| {
             let previous = previous.get(&upsert.key).filter(|_| !upsert.begins_anew);
             let times = (upsert.sent_ms.map_or(now, TimestampMs), fired_to);
-            let changed =
-                self.plan_upsert((&upsert.schedule, upsert.first), previous, config, times);
+            let changed = plan_upsert((&upsert.schedule, upsert.first), previous, config, times);
             missed += changed.missed;
             changed.held
         });
         planned.map(|()| missed).map_err(refused)
-    }
-
-    /// Returns the occurrence that an upsert holds. `first` is that of a new schedule, and records are fired up to `fired_to`.
-    pub(super) fn plan_upsert(
-        &self,
-        (schedule, first): (&Schedule, Held),
-        previous: Option<&Previous>,
-        config: &TopicConfig,
-        (now, fired_to): (TimestampMs, i64),
-    ) -> Changed {
-        let readable = previous.and_then(|previous| previous.readable.as_ref());
-        let mut readable = readable.map(|(schedule, held)| (schedule, *held));
-        if !config.remembers_ended {
-            readable = readable.and_then(|previous| without_history(previous, schedule, now));
-        }
-        let changed = schedule.upsert(first, readable, (now.0, fired_to));
-        let mut changed = self.within_level(schedule, changed, now.0);
-        // An upsert repairs a schedule whose rule cannot be read any more, and keeps only its pause.
-        if previous.is_some_and(|previous| previous.readable.is_none() && previous.is_paused) {
-            changed.held = schedule.pause(changed.held, now.0);
-        }
-        changed
     }
 
     /// Calls `each` with the held occurrence of each schedule, until it returns false. Blocks on the disk.
@@ -190,6 +149,26 @@ impl HeldRecords {
         })?;
         Ok(found)
     }
+}
+
+/// Returns the occurrence that an upsert holds. `first` is that of a new schedule, and records are fired up to `fired_to`.
+pub(super) fn plan_upsert(
+    (schedule, first): (&Schedule, Held),
+    previous: Option<&Previous>,
+    config: &TopicConfig,
+    (now, fired_to): (TimestampMs, i64),
+) -> Changed {
+    let readable = previous.and_then(|previous| previous.readable.as_ref());
+    let mut readable = readable.map(|(schedule, held)| (schedule, *held));
+    if !config.remembers_ended {
+        readable = readable.and_then(|previous| without_history(previous, schedule, now));
+    }
+    let mut changed = schedule.upsert(first, readable, (now.0, fired_to));
+    // An upsert repairs a schedule whose rule cannot be read any more, and keeps only its pause.
+    if previous.is_some_and(|previous| previous.readable.is_none() && previous.is_paused) {
+        changed.held = schedule.pause(changed.held, now.0);
+    }
+    changed
 }
 
 /// Returns the schedule that an upsert replaces, as a topic that forgets ended schedules knows it: an ended one is gone, and the count belongs to

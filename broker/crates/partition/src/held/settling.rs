@@ -19,7 +19,7 @@ use super::{
     commands::Outdated,
     own_unit::{OwnUnit, encoded},
     read::Loader,
-    recurring::Previous,
+    recurring::{Previous, plan_upsert},
     schedule_keys::KeyedRecords,
     state::refused,
 };
@@ -158,7 +158,7 @@ impl HeldRecords {
             Outdated::Running => (before_first.max(now.0 + AHEAD_MS), state.fired_up_to(now)),
         };
         let first = schedule.first_or_ending(after, now.0);
-        let next = self.plan_upsert(
+        let next = plan_upsert(
             (&schedule, first),
             previous.as_ref(),
             config,

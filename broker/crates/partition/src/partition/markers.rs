@@ -29,12 +29,11 @@ const COMMANDS_PER_STEP: usize = 1_000;
 
 impl Partition {
     /// Appends the marker of a producer's transaction. A commit settles its commands, and lets its held records fire when they are due; an abort
-    /// drops both. [`storage::log::Log::marker_unit`] explains `may_hide`.
+    /// drops both.
     pub fn append_marker(
         &self,
         producer: Producer,
         marker: Marker,
-        may_hide: bool,
         now: TimestampMs,
     ) -> Result<Ended, AppendError> {
         let mut held = self.held.lock();
@@ -43,7 +42,7 @@ impl Partition {
             drop(held);
             held = blocking::run_in_place(|| self.settle_commands(producer, marker, began, now))?;
         }
-        let unit = self.log().marker_unit(marker, producer, may_hide, now.0);
+        let unit = self.log().marker_unit(marker, producer, now.0);
         let appended = self.append_as(unit, now, Origin::Marker(marker))?;
         let committed_at = appended.committed_at;
         let arms = held.end_transaction(producer.id, marker.kind, now, committed_at.offset);

@@ -113,7 +113,7 @@ impl ProducedBatch<'_> {
         found: &IdLookup,
     ) -> Result<Vec<Redirect>, AppendError> {
         let (held, places) = (self.partition.held(), &accepted.report.held_duplicates);
-        if places.is_empty() || !held.has_cancel_level() {
+        if places.is_empty() {
             return Ok(Vec::new());
         }
         let originals = originals(ids, found, places);

@@ -247,9 +247,7 @@ impl ProducedBatch<'_> {
         } else {
             Urgency::Soon
         };
-        if self.partition.held().has_cancel_level() {
-            accepted.compress_like_ordinary(self.config.codec);
-        }
+        accepted.compress_like_ordinary(self.config.codec);
         let origin = Origin::Client { guard: self.guard };
         match self
             .partition

@@ -149,7 +149,7 @@ mod tests {
             Arc::new(Topic {
                 forgot_ended: None,
                 grown_ms: None,
-                level: peers::level::Level::FIRST,
+                header_version: metadata::HeaderVersion::FIRST,
                 name: name.into(),
                 id: TopicId::from_u128(partitions as u128),
                 partitions: vec![partition.clone(); partitions],

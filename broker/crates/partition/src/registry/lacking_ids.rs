@@ -61,7 +61,7 @@ impl Registry {
     pub(super) fn unmarked_lack(&self, key: PartitionKey) -> Option<Lack> {
         let dropped = self.options.dedup.loss.note().dropped;
         let is_dropped = dropped.iter().any(|(of, _)| *of == key);
-        (is_dropped && self.has_ended_level.load(Relaxed)).then_some(Lack::Lost)
+        is_dropped.then_some(Lack::Lost)
     }
 
     /// Forgets the drops whose marks are in an image that the partitions follow.

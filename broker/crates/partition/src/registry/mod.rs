@@ -110,16 +110,10 @@ pub struct Registry {
     pub(super) retaining: Mutex<()>,
     /// Whether the last reconcile could not remove the folders of a deleted topic.
     pub(super) removal_failed: AtomicBool,
-    /// Whether the level of the last image allows ended schedules.
-    pub(super) has_ended_level: AtomicBool,
-    /// Whether the last image has `Level::CANCELS`.
-    pub(super) has_cancel_level: AtomicBool,
     /// The inboxes for which deliveries wait in the last image.
     pub(super) awaited_inboxes: RwLock<Vec<metadata::AwaitedInbox>>,
     /// The partitions whose folder is missing, and whose ISR this node must leave.
     pub(super) lost: watch::Sender<BTreeSet<(TopicId, i32)>>,
-    /// The partitions whose damaged last batch was cut off when they were opened.
-    pub(super) cut_short: Mutex<BTreeSet<(TopicId, i32)>>,
     pub(super) repairs: Mutex<Repairs>,
     /// The partitions that are not opened because their folder was missing or incomplete.
     pub(super) lost_folders: Mutex<BTreeSet<PartitionKey>>,
@@ -170,11 +164,8 @@ impl Registry {
             cut_lock: Arc::default(),
             retaining: Mutex::default(),
             removal_failed: AtomicBool::new(false),
-            has_ended_level: AtomicBool::new(false),
-            has_cancel_level: AtomicBool::new(false),
             awaited_inboxes: RwLock::default(),
             lost: watch::Sender::default(),
-            cut_short: Mutex::default(),
             repairs: Mutex::default(),
             lost_folders: Mutex::default(),
             reconciled: watch::Sender::new(0),
@@ -272,11 +263,6 @@ impl Registry {
             }
         }
         late
-    }
-
-    /// Returns the partitions whose damaged last batch was cut off. It may have been committed. Only a cluster that compares no logs needs this.
-    pub fn cut_short(&self) -> BTreeSet<(TopicId, i32)> {
-        self.cut_short.lock().clone()
     }
 
     /// Returns a receiver for the partitions whose folder is missing. Each gets a new log when this node has left its ISR.

@@ -187,9 +187,6 @@ impl Registry {
                 let _ = o.disk.remove_file(&mark);
             }
         }
-        if report.cut_damage {
-            self.cut_short.lock().insert((key.topic, key.index));
-        }
         let latest = log.leader_epochs().pop().map(|(epoch, _)| epoch);
         if let Some(latest) = latest.filter(|latest| o.is_member && *latest > missing.epoch) {
             return Err(OpenFailed::LaterEpoch(latest));
@@ -254,7 +251,6 @@ impl Registry {
         self.note_dropped_ids(key, log, config)?;
         let recent = message_ids::open(log, &o.dedup, rules)?;
         let waiting = held.size().records;
-        self.give_level(&held);
         held.set_other_copy(missing.has_other_copy);
         let ids = DedupState {
             recent,

@@ -5,10 +5,7 @@
 
 use std::{
     collections::BTreeSet,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
+    sync::{Arc, atomic::Ordering},
 };
 
 use common::{
@@ -23,7 +20,7 @@ use tracing::{info, warn};
 use super::{
     Registry, Slot, missing_folder::MissingFolder, open::Missing, open_failed::OpenFailed,
 };
-use crate::{TopicConfig, held::HeldRecords};
+use crate::TopicConfig;
 
 /// The number of partitions that are opened at the same time. With twice as many, two thousand partitions open a fifth sooner, but a megabyte more
 /// of memory pages stays in use when their topic is gone.
@@ -36,26 +33,12 @@ impl Registry {
         self.options
             .config
             .follow(&image.broker_configs, &image.shared_settings.agreed);
-        let is_new_level = self.follow_level(image);
         self.follow_inboxes(image);
-        self.open_topics(image, is_new_level);
+        self.open_topics(image);
         self.forget_marked_losses(image);
         self.finish_repairs(image);
         self.reconciled.send_replace(image.version);
         removed
-    }
-
-    /// Gives the level of the image to the open partitions. Returns whether it allows more than the last one.
-    fn follow_level(&self, image: &Image) -> bool {
-        let changes = |known: &AtomicBool, now: bool| known.swap(now, Ordering::Relaxed) != now;
-        let is_new = changes(&self.has_ended_level, image.has_copy_level())
-            | changes(&self.has_cancel_level, image.has_cancel_level());
-        if is_new {
-            for partition in self.online() {
-                self.give_level(partition.held());
-            }
-        }
-        is_new
     }
 
     /// Tells the open partitions for which inboxes their deliveries wait.
@@ -74,12 +57,6 @@ impl Registry {
         }
     }
 
-    /// Tells the held records of a partition what the level of the cluster allows.
-    pub(super) fn give_level(&self, held: &HeldRecords) {
-        held.set_ended_level(self.has_ended_level.load(Ordering::Relaxed));
-        held.set_cancel_level(self.has_cancel_level.load(Ordering::Relaxed));
-    }
-
     /// Returns whether the next [`Self::reconcile`] may do what the last one could not.
     pub fn wants_retry(&self) -> bool {
         let passing = |slot: &Slot| matches!(slot, Slot::Offline { passing: true, .. });
@@ -89,7 +66,7 @@ impl Registry {
             || self.slots.read().values().any(passing)
     }
 
-    fn open_topics(&self, image: &Image, is_new_level: bool) {
+    fn open_topics(&self, image: &Image) {
         let retry = self.wants_retry();
         let config = self.options.config.get();
         let mut followed = self.followed.lock();
@@ -105,7 +82,7 @@ impl Registry {
         for topic in image.topics.values() {
             let before = followed.topics.insert(topic.id, Arc::clone(topic));
             let unchanged = before.is_some_and(|before| Arc::ptr_eq(&before, topic));
-            if retry || is_new_level || !same_config || !unchanged {
+            if retry || !same_config || !unchanged {
                 self.follow_topic(image, topic, &config, lacks_notes, &mut work);
             }
         }
@@ -189,7 +166,7 @@ impl Registry {
             let leader = replica.leader;
             let leads = !self.options.is_member || leader == Some(self.options.node_id);
             let slot = self.get(key);
-            let has_other_copy = image.has_other_copy(replica, self.options.node_id);
+            let has_other_copy = replica.has_other_copy(self.options.node_id);
             let mark = replica.lacking_ids.get(&self.options.node_id);
             let lack = mark.and_then(|_| image.rules(topic, replica).lack_of(self.options.node_id));
             if let Some(Slot::Online(partition)) = &slot {

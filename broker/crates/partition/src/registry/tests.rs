@@ -79,7 +79,7 @@ impl Node {
 
 fn create(image: &mut Image, topic_id: TopicId, replicas: &[NodeId]) {
     image.apply(Command::CreateTopic {
-        level: peers::level::Level::FIRST,
+        header_version: metadata::HeaderVersion::FIRST,
         name: "t".into(),
         topic_id,
         assignments: vec![replicas.to_vec()],

@@ -2,11 +2,12 @@
 
 use super::key::{Key, dynamic, key};
 use crate::{
+    cluster::UPGRADE_WITHOUT,
     kind::{I64, Kind},
     shared_names::{COPY_RATE, FOLLOWER_RATE, LEADER_RATE},
 };
 
-pub(super) const KEYS: [Key; 15] = [
+pub(super) const KEYS: [Key; 16] = [
     key(
         "cluster.seeds",
         Kind::Text,
@@ -36,6 +37,12 @@ pub(super) const KEYS: [Key; 15] = [
         Kind::Secret,
         "",
         "A second secret that this node accepts from other nodes while cluster.secret is being changed. It can be file:PATH or env:NAME, too.",
+    ),
+    key(
+        UPGRADE_WITHOUT,
+        Kind::Text,
+        "",
+        "Ids of nodes that never return, separated by commas. The migration of a cluster below level 4 does not wait for them. One node with this setting is enough.",
     ),
     key(
         "cluster.clock.skew.max.ms",

@@ -7,7 +7,7 @@ fn converted(options: &pb::PullOptions, headers: &[(&str, &str)]) -> (bool, Vec<
     let rules = Rules::new(
         (options, RecordDefaults::default()),
         &State::default(),
-        Some(vec!["alias".into()]),
+        vec!["alias".into()],
     );
     let headers = headers
         .iter()
@@ -118,7 +118,7 @@ fn rules(after_ms: i64, key_is_schedule_key: bool, of_topic: RecordDefaults) -> 
     Rules::new(
         (&options, of_topic),
         &State::default(),
-        Some(vec!["alias".into()]),
+        vec!["alias".into()],
     )
 }
 

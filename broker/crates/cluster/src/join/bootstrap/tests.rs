@@ -2,7 +2,7 @@ use common::units::NodeId;
 
 use super::*;
 
-/// Returns the status of a node at the address `n<node_id>:1`, which does not report what it has seen.
+/// Returns the status of a node at the address `n<node_id>:1`, which has seen itself and node 1.
 pub(crate) fn status(node_id: NodeId, cluster: Option<&str>) -> Status {
     let name = |id: &str| ClusterName::new(id, 0);
     Status {
@@ -11,8 +11,8 @@ pub(crate) fn status(node_id: NodeId, cluster: Option<&str>) -> Status {
         cluster: cluster.map(name),
         registered: BTreeMap::new(),
         waits_for: String::new(),
-        address: Some(format!("n{node_id}:1")),
-        seen: None,
+        address: format!("n{node_id}:1"),
+        seen: BTreeSet::from([NodeId(1), node_id]),
         awaited_nodes: None,
     }
 }
@@ -20,7 +20,7 @@ pub(crate) fn status(node_id: NodeId, cluster: Option<&str>) -> Status {
 pub(crate) fn answer(seed: &str, status: &Status) -> SeedAnswer {
     SeedAnswer {
         seed: seed.to_owned(),
-        address: status.address.clone().unwrap(),
+        address: status.address.clone(),
         status: Ok(status.clone()),
     }
 }
@@ -36,7 +36,7 @@ pub(crate) fn silent(seed: &str) -> SeedAnswer {
 
 /// Returns the answers of nodes that each are a seed.
 fn listed(nodes: &[&Status]) -> Vec<SeedAnswer> {
-    let answer = |node: &&Status| answer(node.address.as_ref().unwrap(), node);
+    let answer = |node: &&Status| answer(&node.address, node);
     nodes.iter().map(answer).collect()
 }
 
@@ -47,7 +47,7 @@ fn shared(nodes: &[&Status]) -> Vec<SeedAnswer> {
 
 fn having_seen(node_id: NodeId, seen: &[NodeId]) -> Status {
     Status {
-        seen: Some(seen.iter().copied().collect()),
+        seen: seen.iter().copied().collect(),
         ..status(node_id, None)
     }
 }
@@ -150,12 +150,12 @@ fn nodes_with_different_seeds_form_one_cluster() {
 #[test]
 fn a_node_is_remembered_until_its_address_has_another_id() {
     let seen = SeenNodes::default();
-    let [a, b, c, d] = [1, 2, 3, 4].map(|id| status(NodeId(id), None));
+    let [a, b, c, d] = [1, 2, 3, 4].map(|id| having_seen(NodeId(id), &[NodeId(2)]));
     seen.observe(&shared(&[&a, &b, &c]));
     let outdated = shared(&[&b, &c, &d]);
     seen.observe(&outdated);
     let own = Status {
-        seen: Some(seen.ids()),
+        seen: seen.ids(),
         ..b
     };
     assert_waits(&own, &outdated, "node 2 has seen node 1");

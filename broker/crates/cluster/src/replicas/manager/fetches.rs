@@ -11,7 +11,7 @@ use storage::log::LogDescription;
 
 use super::{ReplicaManager, partition_of, rules_of};
 use crate::replicas::{
-    encoding::Encoding,
+    encoding::{Encoding, read_call},
     messages::{AckCall, FetchCall, FetchResult},
     open_fetch::{FetchOptions, Fetched, OpenFetch},
     response_size::FETCH_BYTES,
@@ -26,7 +26,7 @@ impl ReplicaManager {
         payload: &[u8],
         responder: &Responder,
     ) -> Result<Payload, String> {
-        let (call, known) = encoding.read_call(payload)?;
+        let (call, known) = read_call(payload)?;
         let FetchCall {
             topic,
             partition: index,
@@ -112,12 +112,8 @@ impl ReplicaManager {
     }
 
     /// Takes in what another replica has synced.
-    pub(crate) async fn handle_ack(
-        &self,
-        encoding: Encoding,
-        payload: &[u8],
-    ) -> Result<Payload, String> {
-        let (key, ack) = read_ack(encoding, payload)?;
+    pub(crate) async fn handle_ack(&self, payload: &[u8]) -> Result<Payload, String> {
+        let (key, ack) = read_ack(payload)?;
         if let Some(led) = self.led(key) {
             led.acked(&ack).await;
         }
@@ -126,17 +122,16 @@ impl ReplicaManager {
 
     /// Takes in an ack unless its partition is locked, perhaps by a task that waits for the disk. Returns whether it has.
     pub(crate) fn try_handle_ack(&self, payload: &[u8]) -> bool {
-        read_ack(Encoding::Compact, payload)
+        read_ack(payload)
             .is_ok_and(|(key, ack)| self.led(key).is_some_and(|led| led.try_acked(&ack)))
     }
 }
 
-fn read_ack(encoding: Encoding, payload: &[u8]) -> Result<(PartitionKey, Ack), String> {
-    let (call, ()) = encoding.read_call(payload)?;
+fn read_ack(payload: &[u8]) -> Result<(PartitionKey, Ack), String> {
     let AckCall {
         topic,
         partition: index,
         ack,
-    } = call;
+    } = read_call(payload)?;
     Ok((PartitionKey { topic, index }, ack))
 }

@@ -114,11 +114,7 @@ pub(super) async fn plan(visit: &Visit) -> Result<Plan> {
         (false, false) => "Produce",
     };
     let schedule_key = last_header(&request.headers, SCHEDULE_KEY).filter(|_| new.repeats);
-    let sent = Sent {
-        schedule_key: schedule_key.map(Bytes::copy_from_slice),
-        has_id: has_header(MESSAGE_ID),
-        is_for_later: new.due.is_some(),
-    };
+    let schedule_key = schedule_key.map(Bytes::copy_from_slice);
     let command = command(params, &request, &typed, partition, at);
     let mut client = visit.api.topics();
     let plan = Plan::new(summary, command, button, async move {
@@ -129,7 +125,7 @@ pub(super) async fn plan(visit: &Visit) -> Result<Plan> {
             ..request
         };
         let response = client.produce_record(request).await?.into_inner();
-        Ok(done(&topic, &response, &sent))
+        Ok(done(&topic, &response, schedule_key.as_ref()))
     });
     Ok(plan
         .destructive(replaced.is_held() && !is_upsert)
@@ -161,26 +157,16 @@ fn when(
     }
 }
 
-/// The parts of a produce request that its result needs.
-struct Sent {
-    /// The key, if the record is a schedule.
-    schedule_key: Option<Bytes>,
-    has_id: bool,
-    is_for_later: bool,
-}
-
-/// Says what has happened to a record. A leader of release 0.3.0 returns no effect.
-fn done(topic: &str, response: &pb::ProduceRecordResponse, sent: &Sent) -> Done {
+/// Says what has happened to a record. It has a `schedule_key` if it is a schedule.
+fn done(topic: &str, response: &pb::ProduceRecordResponse, schedule_key: Option<&Bytes>) -> Done {
     let (partition, offset) = (response.partition, response.offset);
     let effect = Effect::from_name(&response.effect);
     let of_topic = Link::to("topic").with("topic", topic);
     if let Some(text) = effect.and_then(without_delivery) {
         Done::new(text).on(of_topic)
-    } else if sent.has_id && effect.is_none() {
-        Done::new("The record is stored, unless its message id was known.").on(of_topic)
-    } else if let Some(key) = &sent.schedule_key {
+    } else if let Some(key) = schedule_key {
         Done::new("The schedule is stored.").on(schedules::address("schedule", topic, key))
-    } else if effect.map_or(sent.is_for_later, |effect| effect == Effect::Held) {
+    } else if effect == Some(Effect::Held) {
         Done::new("The record is stored.").on(held_record::address(
             "held-record",
             topic,

@@ -75,7 +75,7 @@ mod tests {
             listeners: BTreeMap::new(),
         });
         image.apply(Command::CreateTopic {
-            level: peers::level::Level::FIRST,
+            header_version: metadata::HeaderVersion::FIRST,
             name: "topic-ü".into(),
             topic_id: TopicId::from_u64_pair(0x0123_4567_89ab_cdef, 0xfedc_ba98_7654_3210),
             assignments: vec![vec![NodeId(1)]; partitions],

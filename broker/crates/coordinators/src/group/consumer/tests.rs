@@ -98,7 +98,7 @@ impl World {
         let mut image = self.image.lock().unwrap();
         let topic_id = TopicId::from_u128(image.topics.len() as u128 + 1);
         image.apply(Command::CreateTopic {
-            level: peers::level::Level::FIRST,
+            header_version: metadata::HeaderVersion::FIRST,
             name: name.into(),
             topic_id,
             assignments: vec![vec![NodeId(1)]; partitions],

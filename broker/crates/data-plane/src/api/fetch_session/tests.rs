@@ -113,7 +113,7 @@ fn a_session_remembers_the_name_of_a_topic_that_it_found_by_its_id() {
     let topic_id = TopicId::from_u128(7);
     let mut image = Image::default();
     image.apply(Command::CreateTopic {
-        level: peers::level::Level::FIRST,
+        header_version: metadata::HeaderVersion::FIRST,
         name: "t".into(),
         topic_id,
         assignments: vec![vec![NodeId(1)]],

@@ -51,8 +51,6 @@ pub(super) struct Request<'a> {
     pub(super) may_set_aside: bool,
     /// Whether the response has the [effect] of each record.
     pub(super) wants_effects: bool,
-    /// Whether the level of the cluster allows schedules.
-    pub(super) is_upgraded: bool,
     /// How long the request may wait until a partition is open, or until it is known whether a record is a duplicate.
     pub(super) deadline: Instant,
     /// Cancelled if the client closes its connection; `None` if it waits for no response there.
@@ -69,7 +67,6 @@ impl<'a> Request<'a> {
             wants_effects: true,
             acks: ACKS_ALL,
             may_set_aside: false,
-            is_upgraded: broker.metadata.image().has_schedule_level(),
             deadline: Instant::now() + SYNC_TIMEOUT,
             hung_up: None,
         }
@@ -121,7 +118,7 @@ pub(super) async fn append(
     let replicas = usize::try_from(index)
         .ok()
         .and_then(|i| topic.partitions.get(i));
-    let is_short = replicas.is_some_and(|r| lacks_replicas(broker, topic, r, &config));
+    let is_short = replicas.is_some_and(|r| lacks_replicas(broker, topic, r));
     if acks == ACKS_ALL && (is_short || !partition.has_enough_replicas()) {
         expect_retry();
         return Outcome::error(index, Kafka::NotEnoughReplicas);
@@ -348,8 +345,7 @@ fn rules(
             latest_ms: time.latest.0,
             is_disputed: time.agreement == Agreement::Disputed,
         },
-        is_upgraded: request.is_upgraded,
-        has_cancel_level: partition.held().has_cancel_level(),
+        keeps_overdue_commands: false,
         held_overdue: HeldOverdue {
             from: (settings.backup.restore_pending.then_some(DueTime(i64::MIN)))
                 .or_else(|| partition.inbox_wait().holds_overdue_from()),
@@ -382,19 +378,8 @@ fn rules(
 }
 
 /// Returns whether too few replicas are in sync. A partition cannot need more than it has (KIP-966).
-fn lacks_replicas(
-    broker: &Broker,
-    topic: &Topic,
-    partition: &PartitionState,
-    config: &TopicConfig,
-) -> bool {
+fn lacks_replicas(broker: &Broker, topic: &Topic, partition: &PartitionState) -> bool {
     let in_sync = partition.isr.len();
-    if in_sync >= partition.replicas.len() {
-        return false;
-    }
-    let image = broker.metadata.image();
-    if image.shares_settings() {
-        return in_sync < image.rules(topic, partition).min_isr();
-    }
-    in_sync < usize::try_from(config.min_insync_replicas).unwrap_or(0)
+    in_sync < partition.replicas.len()
+        && in_sync < broker.metadata.image().rules(topic, partition).min_isr()
 }

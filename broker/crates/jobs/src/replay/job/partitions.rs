@@ -317,7 +317,7 @@ mod tests {
         }
         let source_id = TopicId::from_u128(1);
         image.apply(Command::CreateTopic {
-            level: peers::level::Level::FIRST,
+            header_version: metadata::HeaderVersion::FIRST,
             name: "source".into(),
             topic_id: source_id,
             assignments: vec![vec![NodeId(1)], vec![NodeId(2)]],

@@ -117,7 +117,7 @@ impl FireLoop {
         let last = due.last().map_or(now, |entry| TimestampMs(entry.key.due.0));
         let rules = FireRules {
             zones: &config.zones,
-            remembers_ended: config.remembers_ended && partition.held().has_ended_level(),
+            remembers_ended: config.remembers_ended,
             max_records: turn.tokens,
             wall: now,
             now: now.max(last),

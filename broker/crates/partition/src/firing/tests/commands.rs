@@ -149,7 +149,7 @@ async fn a_marker_that_the_log_refuses_settles_nothing() {
         transaction_version: 0,
     };
     let earlier = Producer { id: 1, epoch: -1 };
-    let ended = (world.partition).append_marker(earlier, marker, true, world.now());
+    let ended = (world.partition).append_marker(earlier, marker, world.now());
     assert!(ended.is_err());
     world.end(1, Abort);
     assert_eq!(id_of_key(&world, "k"), Some(id));
@@ -291,20 +291,4 @@ async fn a_transaction_has_a_limit_of_commands_and_can_still_commit() {
     send_in(&world, 1, cancel_of_key(&7), "");
     world.end(1, Commit);
     assert_eq!(world.pending(), 0);
-}
-
-#[tokio::test]
-async fn commands_are_refused_below_level_4() {
-    let world = World::new();
-    world.partition.held().set_cancel_level(false);
-    let id = world.hold(T0 + HOUR);
-    for (headers, name) in [
-        (cancel_of_id(id), "chronos-cancel"),
-        (keyed(&"k", T0 + HOUR), "chronos-schedule-key"),
-    ] {
-        let why = try_send_in(&world, 1, &[(headers, "")]).unwrap_err();
-        let expected = format!("{name} is not possible in a transaction");
-        assert!(why.contains(&expected), "{why}");
-    }
-    assert_eq!(world.pending(), 1);
 }

@@ -133,14 +133,6 @@ async fn ended_schedules_are_forgotten_by_their_age_and_number() {
 }
 
 #[tokio::test]
-async fn below_its_level_a_cluster_remembers_no_ended_schedule() {
-    let mut world = World::new();
-    world.partition.held().set_ended_level(false);
-    assert_eq!(deliveries_of_upsert(&mut world, T0), 2);
-    assert_eq!(remembered(&world), 0);
-}
-
-#[tokio::test]
 async fn a_schedule_that_is_over_fails_no_batch_and_keeps_its_last_occurrence() {
     let mut world = World::new();
     let until = with(every_second(), "chronos-repeat-until", &(T0 + 1_000));

@@ -294,9 +294,6 @@ async fn bad_headers_are_refused_and_nothing_is_stored() {
         let refused = world.produce(&[(headers, "v")]).unwrap_err();
         assert!(refused.contains(why), "{why}: {refused}");
     }
-    world.partition.held().set_cancel_level(false);
-    let in_transaction = world.produce_in_transaction(1, 0, &[(every_second(), "v")]);
-    assert!(in_transaction.unwrap_err().contains("transaction"));
     assert_eq!(world.partition.offsets().log_end, Offset(0));
 }
 

@@ -52,14 +52,8 @@ fn a_commit_keeps_held_records_and_an_abort_drops_them() {
 /// A commit is acked before its marker is written.
 #[test]
 fn a_cancel_before_the_marker_wins_also_on_a_replica() {
-    for (marker, has_level, restarts) in [
-        (Commit, true, false),
-        (Commit, true, true),
-        (Abort, true, true),
-        (Commit, false, true),
-    ] {
+    for (marker, restarts) in [(Commit, false), (Commit, true), (Abort, true)] {
         let mut world = World::new();
-        world.partition.held().set_cancel_level(has_level);
         let ids = [0, 1].map(|sequence| hold_in(&world, 1, sequence, T0 + 100));
         let cancel = vec![("chronos-cancel", ids[0].to_string())];
         world.produce(&[(cancel, "")]).unwrap();
@@ -73,9 +67,7 @@ fn a_cancel_before_the_marker_wins_also_on_a_replica() {
         world.tick(T0 + 1_000);
         let expected = match marker {
             Abort => &[],
-            Commit if has_level => &ids[1..],
-            // Replicas of release 0.3.0 would ignore the cancel.
-            Commit => &ids,
+            Commit => &ids[1..],
         };
         assert_eq!(
             (world.delivered_ids().as_slice(), world.pending()),

@@ -6,10 +6,7 @@ use anyhow::{anyhow, ensure};
 use common::units::NodeId;
 use security::secret::Secret;
 
-use crate::{ClusterTimeouts, ConfigError, Layer, Loaded, address, list_items};
-
-/// The nodes for which the migration of an old cluster does not wait.
-pub const UPGRADE_WITHOUT: &str = "cluster.upgrade.without.nodes";
+use crate::{ClusterTimeouts, ConfigError, Layer, Loaded, UPGRADE_WITHOUT, address, list_items};
 
 /// The settings with which a node takes part in a cluster.
 #[derive(Clone, Debug)]

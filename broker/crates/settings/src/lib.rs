@@ -53,7 +53,7 @@ pub use access::{AccessConfig, Password};
 pub use address::join_address;
 pub use backup::{BackupConfig, BackupUrl};
 pub use cleaner::CleanerConfig;
-pub use cluster::{ClusterConfig, UPGRADE_WITHOUT};
+pub use cluster::ClusterConfig;
 pub use cluster_timeouts::ClusterTimeouts;
 pub use config::Config;
 pub use console::ConsoleConfig;
@@ -73,7 +73,7 @@ pub use overrides::Overrides;
 pub use protection::{Protection, SaslConfig};
 pub use shared_names::{
     COPY_RATE, DEFAULT_REPLICAS, DELIVERIES_PAUSED, FOLLOWER_RATE, LEADER_RATE, MIN_INSYNC,
-    OF_CONTROLLER, RESTORE_PENDING, SettingValues, UNCLEAN_ELECTIONS,
+    OF_CONTROLLER, RESTORE_PENDING, SettingValues, UNCLEAN_ELECTIONS, UPGRADE_WITHOUT,
 };
 pub use sources::{Sources, load};
 pub use suggest::nearest;

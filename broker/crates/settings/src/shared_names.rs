@@ -11,6 +11,8 @@ pub const MIN_INSYNC: &str = "min.insync.replicas";
 pub const UNCLEAN_ELECTIONS: &str = "unclean.leader.election.enable";
 /// The setting for the number of replicas of a new topic.
 pub const DEFAULT_REPLICAS: &str = "default.replication.factor";
+/// The setting with the nodes for which the migration of an old cluster does not wait.
+pub const UPGRADE_WITHOUT: &str = "cluster.upgrade.without.nodes";
 /// The settings that the controller uses. A value for one node has no meaning for them.
 pub const OF_CONTROLLER: [&str; 2] = [MIN_INSYNC, UNCLEAN_ELECTIONS];
 

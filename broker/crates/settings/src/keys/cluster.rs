@@ -2,9 +2,8 @@
 
 use super::key::{Key, dynamic, key};
 use crate::{
-    cluster::UPGRADE_WITHOUT,
     kind::{I64, Kind},
-    shared_names::{COPY_RATE, FOLLOWER_RATE, LEADER_RATE},
+    shared_names::{COPY_RATE, FOLLOWER_RATE, LEADER_RATE, UPGRADE_WITHOUT},
 };
 
 pub(super) const KEYS: [Key; 16] = [

@@ -12,6 +12,7 @@ mod tests;
 
 use std::time::Duration;
 
+use common::blocking;
 use rocksdb::{DBWithThreadMode, Options, ThreadMode, WriteBatch, WriteOptions, properties};
 
 /// A write waits while so many full buffers are not flushed.
@@ -33,7 +34,9 @@ pub(super) fn write<T: ThreadMode>(
     batch: WriteBatch,
     options: &WriteOptions,
 ) -> Result<(), rocksdb::Error> {
-    wait_for_flush(db, PAUSES_MAX)?;
+    if full_buffers(db)? >= FULL_BUFFERS_MAX {
+        blocking::run_in_place(|| wait_for_flush(db, options, PAUSES_MAX))?;
+    }
     db.write_opt(batch, options)
 }
 
@@ -41,14 +44,15 @@ pub(super) fn write<T: ThreadMode>(
 /// memory.
 fn wait_for_flush<T: ThreadMode>(
     db: &DBWithThreadMode<T>,
+    options: &WriteOptions,
     pauses: usize,
 ) -> Result<(), rocksdb::Error> {
     for _ in 0..pauses {
         if full_buffers(db)? < FULL_BUFFERS_MAX {
             return Ok(());
         }
-        // Only a write returns the error of a failed flush.
-        db.write(WriteBatch::default())?;
+        // Only a write returns the error of a failed flush. In a store that syncs each write, an unsynced one would look like damage after a power loss.
+        db.write_opt(WriteBatch::default(), options)?;
         pause(PAUSE);
     }
     tracing::warn!(store = %db.path().display(), "a write has waited a minute for a flush, and continues without it; check the disk");

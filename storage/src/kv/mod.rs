@@ -108,7 +108,7 @@ impl KvError {
         }
     }
 
-    /// Returns whether the disk was full. A store recovers from that by itself. After any other error of a flush or of its log, it refuses all writes
+    /// Returns whether the disk was full. A store recovers from that by itself, unless it could not begin a new log. Then, and after any other error of a flush or of its log, it refuses all writes
     /// until it is opened again.
     pub fn is_disk_full(&self) -> bool {
         self.to_string().contains(NO_SPACE)

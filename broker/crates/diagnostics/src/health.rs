@@ -119,6 +119,9 @@ fn of_member(broker: &Broker, member: &ClusterMember) -> Option<Problem> {
 /// Returns the problems because of which `/readyz` reports that the node is not ready.
 pub fn not_ready_because(broker: &Broker) -> Vec<Problem> {
     let mut found = failed_tasks();
+    found.extend(
+        unwritable_key_index(broker).filter(|problem| problem.reason == Reason::TaskFailed),
+    );
     if let Some(member) = &broker.member {
         found.extend(of_member(broker, member));
     } else if !has_metadata_leader(broker) {
@@ -144,7 +147,7 @@ pub fn problems(broker: &Broker) -> Vec<Problem> {
     let mut found = not_ready_because(broker);
     found.extend(damage::lost_ids(broker));
     found.extend(broker.registry.disk_bytes().and_then(disk));
-    found.extend(unwritable_key_index(broker));
+    found.extend(unwritable_key_index(broker).filter(|problem| problem.reason == Reason::DiskLow));
     let now_ms = broker.clock.wall();
     found.extend(damage::problems(broker));
     for partition in broker.registry.online() {
@@ -208,7 +211,10 @@ pub fn problems(broker: &Broker) -> Vec<Problem> {
 fn unwritable_key_index(broker: &Broker) -> Option<Problem> {
     let error = broker.registry.key_index_error()?;
     let (reason, fix) = if error.is_disk_full() {
-        (Reason::DiskLow, "free disk space")
+        (
+            Reason::DiskLow,
+            "free disk space, and restart the node if this stays",
+        )
     } else {
         (Reason::TaskFailed, "fix the cause, and restart the node")
     };

@@ -169,7 +169,7 @@ fn a_flush_that_hangs_neither_fails_nor_stops_writes() {
     let held = HeldFlush::new();
     let db = &held.kv.db;
     while full_buffers(db).unwrap() <= 2 * FULL_BUFFERS_MAX {
-        wait_for_flush(db, 2).unwrap();
+        wait_for_flush(db, &WriteOptions::default(), 2).unwrap();
         db.write(writes(0).0).unwrap();
     }
 }

@@ -102,7 +102,13 @@ impl KeyIndex {
         if !self.has_failed_write.load(Ordering::Relaxed) {
             return None;
         }
-        self.write(&*self.existing()?, Writes::default()).err()
+        self.make_and_write(Writes::default()).err()
+    }
+
+    /// Writes to the store, and creates it first if there is none.
+    fn make_and_write(&self, writes: Writes) -> Result<(), KvError> {
+        let note_failure = |_: &KvError| self.has_failed_write.store(true, Ordering::Relaxed);
+        self.write(&*self.made().inspect_err(note_failure)?, writes)
     }
 
     /// Lets the next start build the index again if a result shows damage.
@@ -211,7 +217,7 @@ impl KeyIndex {
             last = last.max(*id).max(ScheduleId(frame.0));
         }
         writes.put(&entry(partition, LAST_ID), &last.0.to_be_bytes());
-        self.write(&*self.made()?, writes)
+        self.make_and_write(writes)
     }
 
     fn last_id(&self, partition: PartitionKey) -> Result<Option<ScheduleId>, KvError> {
@@ -250,7 +256,7 @@ impl KeyIndex {
     ) -> Result<(), KvError> {
         let mut writes = Writes::default();
         keys.for_each(|key| writes.delete(&entry(partition, key)));
-        self.write(&*self.made()?, writes)
+        self.make_and_write(writes)
     }
 
     /// Notes that the index has no record of a partition at or behind `log_end`.
@@ -258,7 +264,7 @@ impl KeyIndex {
         let mut writes = Writes::default();
         let last = log_end.0 - 1;
         writes.put(&entry(partition, LAST_ID), &last.to_be_bytes());
-        self.write(&*self.made()?, writes)
+        self.make_and_write(writes)
     }
 
     /// Removes the keys of records that are not held any more. A key with a newer record stays.
@@ -339,7 +345,7 @@ impl KeyIndex {
     pub(super) fn note_zones(&self, partition: PartitionKey, version: &str) -> Result<(), KvError> {
         let mut writes = Writes::default();
         writes.put(&zones_entry(partition), version.as_bytes());
-        self.write(&*self.made()?, writes)
+        self.make_and_write(writes)
     }
 
     /// Returns whether the index probably has so many keys without a held record that a sweep is worthwhile. `pending` is the number of all

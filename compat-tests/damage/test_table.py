@@ -6,6 +6,7 @@ One oracle holds for each cell: clients continue, all replicas have the same bat
 from __future__ import annotations
 
 import functools
+import json
 import secrets
 import shutil
 import time
@@ -310,7 +311,9 @@ def test_a_restart_for_a_damaged_index_waits_for_running_jobs(scratch: Path) -> 
         worker.acknowledge({0: ACCEPT})
         wait_until("the index is built", lambda: victim.log_since(0, REBUILDS_KEYS), WAIT_S)
         cluster.in_sync()
-        assert [row["lag"] for row in cluster.node(2).rows("group", "describe", "jobs")] == [0]
+        described = cluster.node(2).ctl("group", "describe", "jobs", "-o", "json")
+        assert described.returncode == 0, described.stderr
+        assert [json.loads(line)["lag"] for line in described.stdout.splitlines()] == [0]
 
 
 @pytest.mark.long(target="test-damage")

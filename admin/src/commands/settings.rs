@@ -2,6 +2,7 @@
 
 use admin_client::wire::{self, Cluster, Code};
 use anyhow::Context;
+use kafka_protocol::messages::DescribeConfigsResponse;
 use security::acl::{Operation, Resource};
 use serde::Serialize;
 
@@ -21,8 +22,30 @@ pub(super) async fn read(
     resource_type: i8,
     name: &str,
 ) -> anyhow::Result<Vec<SettingRow>> {
+    let answer = ask(cluster, resource_type, name).await?;
+    rows(answer, resource_type, name)
+}
+
+/// Returns the settings of a group; none if the broker refuses, as one without such settings does. Fails if it does not answer.
+pub(super) async fn of_group(cluster: &mut Cluster, name: &str) -> anyhow::Result<Vec<SettingRow>> {
+    let answer = ask(cluster, wire::GROUP, name).await?;
+    Ok(rows(answer, wire::GROUP, name).unwrap_or_default())
+}
+
+async fn ask(
+    cluster: &mut Cluster,
+    resource_type: i8,
+    name: &str,
+) -> anyhow::Result<DescribeConfigsResponse> {
     let request = wire::settings_request(resource_type, name, None);
-    let answer = cluster.controller().await?.ask(&request).await?;
+    cluster.controller().await?.ask(&request).await
+}
+
+fn rows(
+    answer: DescribeConfigsResponse,
+    resource_type: i8,
+    name: &str,
+) -> anyhow::Result<Vec<SettingRow>> {
     let mut settings = Vec::new();
     for result in answer.results {
         let resource = match resource_type {

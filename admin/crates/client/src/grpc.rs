@@ -203,6 +203,13 @@ pub fn has_reason(error: &anyhow::Error, reason: &str) -> bool {
         .is_some_and(|refusal| refusal.reason == reason)
 }
 
+/// Returns whether a node has answered that it cannot serve the call now.
+pub fn is_unavailable(error: &anyhow::Error) -> bool {
+    error
+        .downcast_ref::<Refusal>()
+        .is_some_and(|refusal| refusal.code == Code::Unavailable)
+}
+
 /// Returns the node's error message and its reason, without the text that tonic adds.
 #[expect(clippy::needless_pass_by_value, reason = "for map_err")]
 pub fn to_error(status: Status) -> anyhow::Error {

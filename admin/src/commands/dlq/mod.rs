@@ -55,9 +55,7 @@ async fn known_states(target: &Target, topic: &str) -> anyhow::Result<Option<Sta
     const UNKNOWN: &str = "cannot tell which dead letters are redriven";
     match states(target, topic).await {
         Ok(states) => Ok(Some(states)),
-        Err(error) if grpc::has_reason(&error, "COORDINATOR_LOAD_IN_PROGRESS") => {
-            Err(error.context(UNKNOWN))
-        }
+        Err(error) if grpc::is_unavailable(&error) => Err(error.context(UNKNOWN)),
         Err(error) => {
             output::warn(&format!("{UNKNOWN}: {error:#}"));
             Ok(None)

@@ -66,7 +66,7 @@ fn row(format: Format, place: &TopicPartition, record: &pb::UnfinishedRecord) ->
 async fn check(cluster: &mut Cluster, group: &str) -> anyhow::Result<()> {
     let found = described::one(cluster, group).await?;
     ensure!(
-        setup::is_share_group(cluster, group, found.as_ref()).await,
+        setup::is_share_group(cluster, group, found.as_ref()).await?,
         "there is no share group {}; see chronosctl group list",
         escape::line(group)
     );

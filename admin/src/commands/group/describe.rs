@@ -100,7 +100,7 @@ pub(super) async fn run(
     let mut lacking = Vec::new();
     for group in &groups {
         let id = &group.id;
-        if group.is_share_group() && setup::is_paused(cluster, id).await {
+        if group.is_share_group() && setup::is_paused(cluster, id).await? {
             output::warn(&format!(
                 "{} is paused; see chronosctl group resume",
                 output::escape::line(id)

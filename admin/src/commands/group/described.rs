@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use admin_client::wire::{
-    self, Cluster, Code, CoordinatorKind, TopicPartition, assigned_partitions,
+    self, Cluster, Code, CoordinatorKind, Listing, TopicPartition, assigned_partitions,
 };
 use anyhow::bail;
 use kafka_protocol::{
@@ -164,14 +164,14 @@ fn places<'a, T: 'a>(
 }
 
 /// Returns all groups of a cluster, sorted by id.
-pub(super) async fn all(cluster: &mut Cluster) -> anyhow::Result<Vec<Group>> {
+pub(super) async fn all(cluster: &mut Cluster) -> anyhow::Result<Listing<Group>> {
     let mut groups = Vec::new();
     let code = |answer: &ListGroupsResponse| Code(answer.error_code);
     let request = ListGroupsRequest::default();
-    for (broker, listed) in cluster
+    let answers = cluster
         .ask_all_coordinators(CoordinatorKind::Group, &request, code)
-        .await?
-    {
+        .await?;
+    for (broker, listed) in answers.entries {
         let mut of_kind = std::collections::BTreeMap::<String, Vec<Group>>::new();
         for reported in listed.groups {
             // Before version 5 of the response, all groups are classic.
@@ -191,7 +191,10 @@ pub(super) async fn all(cluster: &mut Cluster) -> anyhow::Result<Vec<Group>> {
         }
     }
     groups.sort_by(|a, b| a.id.cmp(&b.id));
-    Ok(groups)
+    Ok(Listing {
+        entries: groups,
+        incomplete: answers.incomplete,
+    })
 }
 
 /// Returns the descriptions of listed groups of one kind. Leaves out groups that were deleted since they were listed, or that the user may not

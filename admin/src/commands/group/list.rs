@@ -29,7 +29,8 @@ pub(super) async fn run(
     format: Format,
     states: &[String],
 ) -> anyhow::Result<ExitCode> {
-    let mut groups = described::all(cluster).await?;
+    let listing = described::all(cluster).await?;
+    let mut groups = listing.entries;
     groups.retain(|group| {
         states.is_empty() || states.iter().any(|s| s.eq_ignore_ascii_case(&group.state))
     });
@@ -44,7 +45,8 @@ pub(super) async fn run(
         .filter(|group| group.is_share_group())
         .collect();
     let shares = admin_api::offsets(target, cluster.id(), &shares).await;
-    let (mut rows, mut lacking) = (Vec::new(), Vec::new());
+    let mut rows = Vec::new();
+    let mut lacking = Vec::from_iter(listing.incomplete);
     for group in &groups {
         let mut total = Total::default();
         for (place, offset) in committed.get(&group.id).into_iter().flatten() {

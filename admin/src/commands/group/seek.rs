@@ -66,7 +66,7 @@ pub(super) async fn run(
     let goal = goal(args)?;
     let group = described::one(cluster, &args.group).await?;
     group.as_ref().map(check).transpose()?;
-    let is_share = setup::is_share_group(cluster, &args.group, group.as_ref()).await;
+    let is_share = setup::is_share_group(cluster, &args.group, group.as_ref()).await?;
     let committed = match (is_share, &group) {
         (true, Some(_)) => start_offsets::read(cluster, &args.group).await?,
         (true, None) => BTreeMap::new(),

@@ -231,17 +231,15 @@ fn start(rows: &[SettingRow]) -> anyhow::Result<Goal> {
 }
 
 /// Returns whether a group is known to be paused.
-pub(super) async fn is_paused(cluster: &mut Cluster, group: &str) -> bool {
-    let rows = settings::read(cluster, wire::GROUP, group)
-        .await
-        .unwrap_or_default();
-    rows.iter().any(|row| {
+pub(super) async fn is_paused(cluster: &mut Cluster, group: &str) -> anyhow::Result<bool> {
+    let rows = settings::of_group(cluster, group).await?;
+    Ok(rows.iter().any(|row| {
         row.setting == PAUSED
             && row
                 .value
                 .as_ref()
                 .is_some_and(|value| value.eq_ignore_ascii_case("true"))
-    })
+    }))
 }
 
 fn is_of_share_groups(row: &SettingRow) -> bool {
@@ -254,13 +252,13 @@ pub(super) async fn is_share_group(
     cluster: &mut Cluster,
     group: &str,
     found: Option<&described::Group>,
-) -> bool {
+) -> anyhow::Result<bool> {
     if let Some(found) = found {
-        return found.is_share_group();
+        return Ok(found.is_share_group());
     }
-    let rows = settings::read(cluster, wire::GROUP, group).await;
+    let rows = settings::of_group(cluster, group).await?;
     let is_own = |row: &SettingRow| row.source == "group" && is_of_share_groups(row);
-    rows.is_ok_and(|rows| rows.iter().any(is_own))
+    Ok(rows.iter().any(is_own))
 }
 
 /// Changes the settings. Creates a missing dead-letter topic only if the broker accepts everything else: it checks the topic last.

@@ -1,6 +1,11 @@
 //! `chronosctl schedule copy`: undoes cancels, or copies the held records of another node.
 
-use std::{collections::HashSet, ffi::OsString, path::PathBuf, process::ExitCode};
+use std::{
+    collections::{BTreeMap, HashSet},
+    ffi::OsString,
+    path::PathBuf,
+    process::ExitCode,
+};
 
 use admin_client::{
     grpc,
@@ -125,12 +130,10 @@ pub(super) async fn run(
     let copy = Box::pin(async {
         match &source {
             Some(source) if cancelled == pb::CancelledRecords::default() => {
-                if !args.dry_run
-                    && let Err(error) = begin_groups(target, &channel, source).await
-                {
-                    output::warn(&format!(
-                        "groups that begin at the end of the topic can miss the copies; set their places with chronosctl group seek: {error:#}"
-                    ));
+                if !args.dry_run {
+                    begin_groups(target, &channel, source, topic.partition_count)
+                        .await
+                        .context("cannot give the share groups their places, so nothing is copied; try again")?;
                 }
                 copies.copy_held(source, &topic).await
             }
@@ -142,21 +145,38 @@ pub(super) async fn run(
 }
 
 /// Lets the share groups that read the source's topic begin at the start of this one, where they have no place. It is lost with a deleted topic.
+///
+/// Fails while groups or partitions are not known. A refusal, which another attempt would meet, too, is only a warning.
 async fn begin_groups(
     target: &Target,
     channel: &grpc::Channel,
     source: &OtherNode,
+    partition_count: i32,
 ) -> anyhow::Result<()> {
     let topic = &source.topic.name;
-    let mut old = places::read(source.channel(), topic).await?;
+    let warn = |error: anyhow::Error| {
+        output::warn(&format!(
+            "groups that begin at the end of the topic can miss the copies; set their places with chronosctl group seek: {error:#}"
+        ));
+    };
+    let known = |read: anyhow::Result<_>| match read {
+        Err(error) if !grpc::is_unavailable(&error) => {
+            warn(error);
+            Ok(BTreeMap::<String, GroupOffsets>::new())
+        }
+        read => read,
+    };
+    let mut old = known(places::read(source.channel(), topic).await)?;
     old.retain(|_, old| old.is_share_group && !old.offsets.is_empty());
     if old.is_empty() {
         return Ok(());
     }
     let mut cluster = Cluster::connect(&target.bootstrap().await?).await?;
-    for (id, now) in places::read(channel, topic).await? {
+    for (id, now) in known(places::read(channel, topic).await)? {
         let missing = old.get(&id).into_iter().flat_map(|old| old.offsets.keys());
-        let missing = missing.filter(|partition| !now.offsets.contains_key(partition));
+        let missing = missing.filter(|partition| {
+            **partition < partition_count && !now.offsets.contains_key(partition)
+        });
         let asked = missing
             .map(|&partition| {
                 (
@@ -168,11 +188,17 @@ async fn begin_groups(
                 )
             })
             .collect::<Vec<_>>();
-        let starts = cluster.offsets(&asked).await?.into_iter();
-        let offsets = starts
-            .filter_map(|(place, start)| Some((place.partition, start.ok()?)))
-            .collect();
-        places::set(&mut cluster, &id, topic, &GroupOffsets { offsets, ..now }).await?;
+        let starts = cluster.offsets(&asked).await?;
+        let mut offsets = BTreeMap::new();
+        for (place, _) in &asked {
+            let start = starts.get(place).and_then(|start| start.ok());
+            let start = start.with_context(|| format!("the start of {place} is not known"))?;
+            offsets.insert(place.partition, start);
+        }
+        let places = GroupOffsets { offsets, ..now };
+        places::set(&mut cluster, &id, topic, &places)
+            .await
+            .unwrap_or_else(warn);
     }
     Ok(())
 }

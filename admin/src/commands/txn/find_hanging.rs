@@ -97,8 +97,13 @@ pub(super) async fn hanging(
         .with_producer_id_filters(ids.into_iter().map(Into::into).collect())
         .with_duration_filter(-1);
     let listed = states::list(cluster, &request).await?;
+    if let Some(why) = listed.incomplete {
+        anyhow::bail!(
+            "cannot list all transactions: {why}; see chronosctl cluster health, and try again"
+        );
+    }
     let mut known = Vec::new();
-    for listed in listed {
+    for listed in listed.entries {
         match states::describe(cluster, &listed.id).await? {
             Ok(described) => known.push(described),
             // A transactional id that was deleted since it was listed owns nothing.

@@ -8,6 +8,7 @@ use output::Format;
 use serde::Serialize;
 
 use super::states;
+use crate::commands::unknown;
 
 #[derive(Serialize)]
 struct Row {
@@ -32,6 +33,7 @@ pub(super) async fn run(
         .with_duration_filter(older_ms);
     let listed = states::list(cluster, &request).await?;
     let rows: Vec<Row> = listed
+        .entries
         .into_iter()
         .map(|listed| Row {
             transactional_id: listed.id,
@@ -41,5 +43,5 @@ pub(super) async fn run(
         })
         .collect();
     output::rows(format, &rows)?;
-    Ok(ExitCode::SUCCESS)
+    unknown::report(listed.incomplete)
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use admin_client::wire::{self, Cluster, Code, CoordinatorKind, TopicPartition};
+use admin_client::wire::{self, Cluster, Code, CoordinatorKind, Listing, TopicPartition};
 use kafka_protocol::messages::{
     DescribeTransactionsRequest, DescribeTransactionsResponse, ListTransactionsRequest,
     ListTransactionsResponse,
@@ -21,13 +21,13 @@ pub(super) struct Listed {
 pub(super) async fn list(
     cluster: &mut Cluster,
     request: &ListTransactionsRequest,
-) -> anyhow::Result<Vec<Listed>> {
+) -> anyhow::Result<Listing<Listed>> {
     let mut listed = Vec::new();
     let code = |answer: &ListTransactionsResponse| Code(answer.error_code);
-    for (broker, answer) in cluster
+    let answers = cluster
         .ask_all_coordinators(CoordinatorKind::Transaction, request, code)
-        .await?
-    {
+        .await?;
+    for (broker, answer) in answers.entries {
         anyhow::ensure!(
             answer.unknown_state_filters.is_empty(),
             "the broker does not know these states: {:?}",
@@ -41,7 +41,10 @@ pub(super) async fn list(
         }));
     }
     listed.sort_by(|a, b| a.id.cmp(&b.id));
-    Ok(listed)
+    Ok(Listing {
+        entries: listed,
+        incomplete: answers.incomplete,
+    })
 }
 
 /// A transactional id, as its coordinator describes it.

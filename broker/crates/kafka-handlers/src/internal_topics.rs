@@ -58,13 +58,17 @@ pub(super) fn check_list<T>(
         .get(topic)
         .into_iter()
         .flat_map(|topic| &topic.partitions);
-    list_result(shards.all(|shard| shard.leader.is_some()), listed)
+    // One node reports the shards without a leader, so that clients still get the lists of the other nodes.
+    let first_node = image.live_brokers().next().map(|(id, _)| id);
+    let reports_lack =
+        first_node == Some(broker.node_id) && shards.any(|shard| shard.leader.is_none());
+    list_result(reports_lack, listed)
 }
 
 /// No node lists a shard without a leader, so a client would take the sum of the lists for complete. A list has no coordinator that the
 /// client could look up again, so Kafka's clients do not expect `NOT_COORDINATOR`.
-fn list_result<T>(has_all_leaders: bool, listed: Result<T, Kafka>) -> Result<T, Kafka> {
-    if !has_all_leaders || matches!(listed, Err(Kafka::NotCoordinator)) {
+fn list_result<T>(lacks_leader: bool, listed: Result<T, Kafka>) -> Result<T, Kafka> {
+    if lacks_leader || matches!(listed, Err(Kafka::NotCoordinator)) {
         return Err(Kafka::CoordinatorNotAvailable);
     }
     listed
@@ -107,12 +111,12 @@ mod tests {
     fn a_list_fails_while_a_shard_has_no_coordinator() {
         let unavailable: Result<(), _> = Err(Kafka::CoordinatorNotAvailable);
         let loading: Result<(), _> = Err(Kafka::CoordinatorLoadInProgress);
-        assert_eq!(list_result(true, Ok(())), Ok(()));
-        assert_eq!(list_result(false, Ok(())), unavailable);
+        assert_eq!(list_result(false, Ok(())), Ok(()));
+        assert_eq!(list_result(true, Ok(())), unavailable);
         assert_eq!(
-            list_result::<()>(true, Err(Kafka::NotCoordinator)),
+            list_result::<()>(false, Err(Kafka::NotCoordinator)),
             unavailable
         );
-        assert_eq!(list_result(true, loading), loading);
+        assert_eq!(list_result(false, loading), loading);
     }
 }

@@ -4,7 +4,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use anyhow::bail;
 use kafka_protocol::protocol::Request;
 
 use super::{
@@ -16,15 +15,24 @@ use crate::kafka::TIMEOUT;
 /// The leader and the leader epoch of each partition of the coordinators' topic, as one broker knows them.
 type Leaders = BTreeMap<i32, (i32, i32)>;
 
+/// The entries that the coordinators have listed.
+#[derive(Debug)]
+pub struct Listing<T> {
+    /// The entries that are known.
+    pub entries: Vec<T>,
+    /// A sentence that says why entries may be missing; `None` if the list is complete.
+    pub incomplete: Option<String>,
+}
+
 impl Cluster {
-    /// Sends a request to all brokers, and returns their ids and responses. Repeats it while these may lack something, and then fails.
+    /// Sends a request to all brokers, and returns their ids and responses. Repeats it while these may lack something, for a few seconds.
     /// `code` returns the error code of a response.
     pub async fn ask_all_coordinators<R: Request>(
         &mut self,
         kind: CoordinatorKind,
         request: &R,
         code: impl Fn(&R::Response) -> Code,
-    ) -> anyhow::Result<Vec<(i32, R::Response)>> {
+    ) -> anyhow::Result<Listing<(i32, R::Response)>> {
         let mut retry = RETRY.within(TIMEOUT);
         loop {
             let (mut answers, mut views) = (Vec::new(), Vec::new());
@@ -38,14 +46,16 @@ impl Cluster {
                 .iter()
                 .map(|(id, answer)| (*id, code(answer)))
                 .collect();
-            let Some(why) = why_incomplete(kind, &codes, &views) else {
-                codes.iter().try_for_each(|(_, code)| code.ok())?;
-                return Ok(answers);
-            };
-            if !retry.pause().await {
-                bail!(
-                    "the list would be incomplete, because {why}; see chronosctl cluster health, and try again"
-                );
+            let why = why_incomplete(kind, &codes, &views);
+            if why.is_none() || !retry.pause().await {
+                answers.retain(|(_, answer)| !code(answer).is_coordinator_on_its_way());
+                answers
+                    .iter()
+                    .try_for_each(|(_, answer)| code(answer).ok())?;
+                return Ok(Listing {
+                    entries: answers,
+                    incomplete: why.map(|why| format!("rows may be missing, because {why}")),
+                });
             }
             self.find_brokers().await?;
         }

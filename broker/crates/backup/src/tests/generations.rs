@@ -212,15 +212,19 @@ async fn no_generation_is_deleted_before_its_successor_is_verified() {
                 sleep(Duration::from_secs(1)).await;
             }
         }
-        assert!(
-            began.elapsed() > Duration::from_secs(20),
-            "the rate limits the reads"
-        );
-        assert_eq!(
-            controller.status().generations.contains(newest),
-            !is_damaged
-        );
-        assert!(is_damaged || needed.iter().all(|pack| read.lock().contains(pack)));
+        let generations = controller.status().generations;
+        assert_eq!(generations.contains(newest), !is_damaged);
+        if is_damaged {
+            // A pass begins at a random object, so it can meet the damage at once. The full copy that follows is the successor.
+            let successor = generations.last().unwrap();
+            assert!(read.lock().iter().any(|pack| pack.contains(successor)));
+        } else {
+            assert!(
+                began.elapsed() > Duration::from_secs(20),
+                "the rate limits the reads"
+            );
+            assert!(needed.iter().all(|pack| read.lock().contains(pack)));
+        }
         assert_eq!(cluster.restorable().await, [*cluster.units.lock(); 2]);
     }
 }

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import functools
+import json
 import random
 import threading
 import time
@@ -66,6 +67,8 @@ class Records(Part):
         self.followed: dict[tuple[int, int], str] = {}
         self.followed_all = threading.Event()
         self.latest_ms = self.slowest_ms = 0
+        # The last statistics of the consumer, as JSON.
+        self.statistics = "{}"
 
     def start(self) -> None:
         """Begins to produce and to read."""
@@ -110,7 +113,8 @@ class Records(Part):
     def follow(self) -> None:
         """Reads each record as soon as it can be read."""
         # If librdkafka 2.16 bootstraps again during a rolling restart, its consumer can deadlock (its issue 5476).
-        c = consumer(self.bootstrap, **{"enable.partition.eof": False, "socket.timeout.ms": 5000, "metadata.recovery.strategy": "none"})
+        settings = {"enable.partition.eof": False, "socket.timeout.ms": 5000, "metadata.recovery.strategy": "none"}
+        c = consumer(self.bootstrap, **settings, **{"statistics.interval.ms": 5000}, stats_cb=lambda text: setattr(self, "statistics", text))
         c.assign([TopicPartition(self.TOPIC, p, 0) for p in range(self.PARTITIONS)])
         while not self.followed_all.is_set():
             for message in c.consume(500, 0.05):
@@ -129,6 +133,12 @@ class Records(Part):
                 else:
                     self.slowest_ms = max(self.slowest_ms, now - message.timestamp()[1])
         c.close()
+
+    def consumer_states(self) -> dict[str, dict[str, Any]]:
+        """Returns the consumer's own view of each partition, which shows why it does not read one."""
+        partitions = json.loads(self.statistics).get("topics", {}).get(self.TOPIC, {}).get("partitions", {})
+        shown = ("fetch_state", "broker", "leader", "leader_epoch", "next_offset", "hi_offset")
+        return {index: {name: state.get(name) for name in shown} for index, state in partitions.items() if index != "-1"}
 
     def resumed(self, seconds: float = TIMEOUT_S) -> float:
         """Waits until records of all partitions are acked after this call. Returns how long that took."""
@@ -166,7 +176,7 @@ class Records(Part):
             wait_until(f"{wanted} acked records are read", lambda: len(self.followed) >= wanted, 20, 0.1)
         except TimeoutError as error:
             there = Counter(p for p, _ in self.followed)
-            self.wrong(f"{error}; by partition, there are {sorted(there.items())} of {[len(acked) for acked in self.acked]}")
+            self.wrong(f"{error}; by partition, there are {sorted(there.items())} of {[len(acked) for acked in self.acked]}; the consumer has {self.consumer_states()}")
         read = read_topic(self.bootstrap, self.TOPIC, self.PARTITIONS)
         self.followed_all.set()
         super().halt()

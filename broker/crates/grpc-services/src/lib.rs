@@ -7,8 +7,8 @@
 //! | [`access`] | logins, and the permissions that each method needs |
 //! | [`call_memory`], [`field_limits`] | limits of all calls together, and of each field |
 //! | [`measured`], [`deadline`], [`throttle`] | for all calls: metrics, the client's deadline, and pauses while Kafka clients need the CPU |
-//! | [`topic`], [`produce`], [`group`], [`group_lags`], [`partition_offsets`], [`kafka`] | topics and groups: they call the handlers of [`kafka_handlers`], so that both APIs have the same rules |
-//! | [`self::delivery`], [`delivery_token`], [`share_group`] | work queues |
+//! | [`topic`], [`produce`], [`group`], [`kafka`] | topics and groups: they call the handlers of [`kafka_handlers`], so that both APIs have the same rules |
+//! | [`self::delivery`], [`delivery_token`] | work queues |
 //! | [`schedule`] | held records |
 //! | [`replay`] | replay and replay jobs |
 //! | [`bridge`] | forward jobs, pull jobs, and the reports of their workers |
@@ -32,7 +32,6 @@ mod encoded;
 mod errors;
 mod field_limits;
 mod group;
-mod group_lags;
 mod idempotency;
 mod kafka;
 mod local;
@@ -41,14 +40,12 @@ mod maintenance;
 mod measured;
 mod names;
 mod pages;
-mod partition_offsets;
 mod produce;
 mod replay;
 mod routing;
 mod schedule;
 mod server;
 mod settings;
-mod share_group;
 mod starting;
 mod throttle;
 mod topic;

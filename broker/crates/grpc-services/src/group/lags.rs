@@ -9,7 +9,7 @@ use security::acl::{Operation, Resource};
 use telemetry::Census;
 use tonic::Status;
 
-use super::{errors::invalid, run_blocking};
+use crate::{errors::invalid, run_blocking};
 
 pub(super) async fn list(
     broker: &Arc<Broker>,

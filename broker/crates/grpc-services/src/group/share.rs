@@ -10,7 +10,7 @@ use security::acl::{Operation, Resource};
 use settings::share_groups::{dead_letter_topic, is_paused};
 use tonic::{Code, Status};
 
-use super::{
+use crate::{
     conversions,
     errors::{invalid, status, topic_not_found},
     kafka::{self, error_status},

@@ -1,15 +1,30 @@
 //! Reads the offsets of partitions for the coordinator of a group. In a cluster, other nodes may lead these partitions.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use common::units::NodeId;
-use data_plane::Broker;
+use data_plane::{Broker, auth::Caller};
 use futures::future::{join_all, try_join_all};
+use kafka_compat::protocol::messages::{
+    ListOffsetsRequest, TopicName,
+    list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic},
+};
 use proto::admin::v1 as pb;
 use tonic::Status;
 
-use super::{conversions, lookup, routing::Nodes};
+use crate::{
+    conversions,
+    kafka::{self, text},
+    lookup,
+    routing::Nodes,
+    run_blocking,
+};
 
+/// The version of the request that is sent to the handler: the newest one that has topic names.
+const LIST_OFFSETS: i16 = 10;
 const GET_PARTITION: &str = "/chronos.admin.v1.TopicService/GetPartition";
 const OFFSETS_FOR_TIMES: &str = "/chronos.admin.v1.TopicService/ListOffsetsForTimes";
 
@@ -53,8 +68,47 @@ pub(super) async fn bounds(
     found.into_iter().flatten().collect()
 }
 
+/// Returns the first offset at or after a time in each partition. Partitions without one are left out.
+pub(super) async fn at_time(
+    broker: &Arc<Broker>,
+    nodes: Option<&Nodes>,
+    places: &BTreeSet<TopicPartition>,
+    ms: i64,
+) -> Result<BTreeMap<TopicPartition, i64>, Status> {
+    let mut own = places.clone();
+    let mut found = at_time_elsewhere(nodes, &mut own, ms).await?;
+    let mut topics: BTreeMap<&str, Vec<ListOffsetsPartition>> = BTreeMap::new();
+    for (topic, partition) in &own {
+        let asked = ListOffsetsPartition::default()
+            .with_partition_index(*partition)
+            .with_current_leader_epoch(-1)
+            .with_timestamp(ms);
+        topics.entry(topic).or_default().push(asked);
+    }
+    let topics = topics.into_iter().map(|(topic, partitions)| {
+        ListOffsetsTopic::default()
+            .with_name(TopicName(text(topic)))
+            .with_partitions(partitions)
+    });
+    let asked = ListOffsetsRequest::default().with_topics(topics.collect());
+    let broker = Arc::clone(broker);
+    let find = move || {
+        kafka_handlers::list_offsets::handle(&broker, &Caller::node(), LIST_OFFSETS, &asked)
+    };
+    for topic in run_blocking(find).await?.topics {
+        for partition in topic.partitions {
+            kafka::check(partition.error_code, None)?;
+            if partition.offset >= 0 {
+                let place = (topic.name.0.to_string(), partition.partition_index);
+                found.insert(place, partition.offset);
+            }
+        }
+    }
+    Ok(found)
+}
+
 /// Returns the first offset at or after a time in the partitions that other nodes lead, and removes them from `partitions`.
-pub(super) async fn at_time_elsewhere(
+async fn at_time_elsewhere(
     nodes: Option<&Nodes>,
     partitions: &mut BTreeSet<TopicPartition>,
     ms: i64,

@@ -1,20 +1,22 @@
 //! Reads groups of all protocols from their coordinators.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use admin_client::wire::{
-    self, Cluster, Code, CoordinatorKind, Listing, TopicPartition, assigned_partitions,
+    self, Cluster, Code, CoordinatorKind, CoordinatorResponse, Listing, TopicPartition,
+    assigned_partitions,
 };
 use anyhow::bail;
 use kafka_protocol::{
     error::ResponseError as Kafka,
     messages::{
         ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, DescribeGroupsRequest,
-        DescribeGroupsResponse, ListGroupsRequest, ListGroupsResponse, ShareGroupDescribeRequest,
-        ShareGroupDescribeResponse, consumer_group_describe_response as consumer,
-        describe_groups_response as classic, share_group_describe_response as share,
+        DescribeGroupsResponse, GroupId, ListGroupsRequest, ListGroupsResponse,
+        ShareGroupDescribeRequest, ShareGroupDescribeResponse,
+        consumer_group_describe_response as consumer, describe_groups_response as classic,
+        share_group_describe_response as share,
     },
-    protocol::StrBytes,
+    protocol::{Request, StrBytes},
 };
 use output::escape;
 
@@ -77,8 +79,35 @@ impl Group {
             members: None,
         }
     }
+}
 
-    fn classic(reported: &classic::DescribedGroup, coordinator: i32) -> Self {
+/// A request that describes the groups of one kind.
+trait DescribeRequest: Request {
+    /// The part of the response for one group.
+    type Description;
+
+    fn for_groups(ids: Vec<GroupId>) -> Self;
+    fn descriptions(response: &Self::Response) -> &[Self::Description];
+    fn code(reported: &Self::Description) -> Code;
+    fn group(reported: &Self::Description, coordinator: i32) -> Group;
+}
+
+impl DescribeRequest for DescribeGroupsRequest {
+    type Description = classic::DescribedGroup;
+
+    fn for_groups(ids: Vec<GroupId>) -> Self {
+        Self::default().with_groups(ids)
+    }
+
+    fn descriptions(response: &DescribeGroupsResponse) -> &[Self::Description] {
+        &response.groups
+    }
+
+    fn code(reported: &Self::Description) -> Code {
+        Code(reported.error_code)
+    }
+
+    fn group(reported: &Self::Description, coordinator: i32) -> Group {
         let members = reported.members.iter().map(|member| Member {
             id: member.member_id.to_string(),
             instance: member.group_instance_id.as_ref().map(ToString::to_string),
@@ -87,16 +116,32 @@ impl Group {
             epoch: None,
             assigned: assigned_partitions(&member.member_assignment),
         });
-        Self {
+        Group {
             protocol: reported.protocol_type.to_string(),
             state: reported.group_state.to_string(),
             assignor: reported.protocol_data.to_string(),
             members: Some(members.collect()),
-            ..Self::empty(&reported.group_id, "classic", coordinator)
+            ..Group::empty(&reported.group_id, "classic", coordinator)
         }
     }
+}
 
-    fn consumer(reported: &consumer::DescribedGroup, coordinator: i32) -> Self {
+impl DescribeRequest for ConsumerGroupDescribeRequest {
+    type Description = consumer::DescribedGroup;
+
+    fn for_groups(ids: Vec<GroupId>) -> Self {
+        Self::default().with_group_ids(ids)
+    }
+
+    fn descriptions(response: &ConsumerGroupDescribeResponse) -> &[Self::Description] {
+        &response.groups
+    }
+
+    fn code(reported: &Self::Description) -> Code {
+        Code(reported.error_code)
+    }
+
+    fn group(reported: &Self::Description, coordinator: i32) -> Group {
         let members = reported.members.iter().map(|member| Member {
             id: member.member_id.to_string(),
             instance: member.instance_id.as_ref().map(ToString::to_string),
@@ -109,16 +154,32 @@ impl Group {
                 |topic| &topic.partitions,
             )),
         });
-        Self {
+        Group {
             protocol: "consumer".into(),
             state: reported.group_state.to_string(),
             assignor: reported.assignor_name.to_string(),
             members: Some(members.collect()),
-            ..Self::empty(&reported.group_id, "consumer", coordinator)
+            ..Group::empty(&reported.group_id, "consumer", coordinator)
         }
     }
+}
 
-    fn share(reported: &share::DescribedGroup, coordinator: i32) -> Self {
+impl DescribeRequest for ShareGroupDescribeRequest {
+    type Description = share::DescribedGroup;
+
+    fn for_groups(ids: Vec<GroupId>) -> Self {
+        Self::default().with_group_ids(ids)
+    }
+
+    fn descriptions(response: &ShareGroupDescribeResponse) -> &[Self::Description] {
+        &response.groups
+    }
+
+    fn code(reported: &Self::Description) -> Code {
+        Code(reported.error_code)
+    }
+
+    fn group(reported: &Self::Description, coordinator: i32) -> Group {
         let members = reported.members.iter().map(|member| Member {
             id: member.member_id.to_string(),
             instance: None,
@@ -131,12 +192,12 @@ impl Group {
                 |topic| &topic.partitions,
             )),
         });
-        Self {
+        Group {
             protocol: "share".into(),
             state: reported.group_state.to_string(),
             assignor: reported.assignor_name.to_string(),
             members: Some(members.collect()),
-            ..Self::empty(&reported.group_id, "share", coordinator)
+            ..Group::empty(&reported.group_id, "share", coordinator)
         }
     }
 }
@@ -163,7 +224,7 @@ fn places<'a, T: 'a>(
     places
 }
 
-/// Returns all groups of a cluster, sorted by id.
+/// Returns all groups of a cluster, sorted by id. Groups of an unknown kind are returned as listed.
 pub(super) async fn all(cluster: &mut Cluster) -> anyhow::Result<Listing<Group>> {
     let mut groups = Vec::new();
     let code = |answer: &ListGroupsResponse| Code(answer.error_code);
@@ -171,9 +232,9 @@ pub(super) async fn all(cluster: &mut Cluster) -> anyhow::Result<Listing<Group>>
     let answers = cluster
         .ask_all_coordinators(CoordinatorKind::Group, &request, code)
         .await?;
-    for (broker, listed) in answers.entries {
-        let mut of_kind = std::collections::BTreeMap::<String, Vec<Group>>::new();
-        for reported in listed.groups {
+    for CoordinatorResponse { broker, body } in answers.entries {
+        let mut of_kind = BTreeMap::<String, Vec<Group>>::new();
+        for reported in body.groups {
             // Before version 5 of the response, all groups are classic.
             let kind = match reported.group_type.to_lowercase() {
                 kind if kind.is_empty() => "classic".to_owned(),
@@ -186,7 +247,16 @@ pub(super) async fn all(cluster: &mut Cluster) -> anyhow::Result<Listing<Group>>
         }
         for (kind, listed) in of_kind {
             for some in listed.chunks(AT_ONCE) {
-                groups.extend(described(cluster, broker, &kind, some).await?);
+                groups.extend(match kind.as_str() {
+                    "classic" => described::<DescribeGroupsRequest>(cluster, broker, some).await?,
+                    "consumer" => {
+                        described::<ConsumerGroupDescribeRequest>(cluster, broker, some).await?
+                    }
+                    "share" => {
+                        described::<ShareGroupDescribeRequest>(cluster, broker, some).await?
+                    }
+                    _ => some.to_vec(),
+                });
             }
         }
     }
@@ -198,41 +268,18 @@ pub(super) async fn all(cluster: &mut Cluster) -> anyhow::Result<Listing<Group>>
 }
 
 /// Returns the descriptions of listed groups of one kind. Leaves out groups that were deleted since they were listed, or that the user may not
-/// describe. Groups of an unknown kind are returned as listed.
-async fn described(
+/// describe.
+async fn described<R: DescribeRequest>(
     cluster: &mut Cluster,
     broker: i32,
-    kind: &str,
     listed: &[Group],
 ) -> anyhow::Result<Vec<Group>> {
-    let ids: Vec<_> = listed.iter().map(|group| wire::group(&group.id)).collect();
-    let connection = cluster.broker(broker).await?;
-    let answers: Vec<_> = match kind {
-        "classic" => {
-            let request = DescribeGroupsRequest::default().with_groups(ids);
-            let groups = connection.ask(&request).await?.groups.into_iter();
-            groups
-                .map(|group| (Code(group.error_code), Group::classic(&group, broker)))
-                .collect()
-        }
-        "consumer" => {
-            let request = ConsumerGroupDescribeRequest::default().with_group_ids(ids);
-            let groups = connection.ask(&request).await?.groups.into_iter();
-            groups
-                .map(|group| (Code(group.error_code), Group::consumer(&group, broker)))
-                .collect()
-        }
-        "share" => {
-            let request = ShareGroupDescribeRequest::default().with_group_ids(ids);
-            let groups = connection.ask(&request).await?.groups.into_iter();
-            groups
-                .map(|group| (Code(group.error_code), Group::share(&group, broker)))
-                .collect()
-        }
-        _ => return Ok(listed.to_vec()),
-    };
+    let request = R::for_groups(listed.iter().map(|group| wire::group(&group.id)).collect());
+    let response = cluster.broker(broker).await?.ask(&request).await?;
     let mut groups = Vec::new();
-    for (code, group) in answers {
+    for reported in R::descriptions(&response) {
+        let code = R::code(reported);
+        let group = R::group(reported, broker);
         if code.is_ok() && group.state != DEAD {
             groups.push(group);
         } else if !code.is_denied() {
@@ -243,58 +290,49 @@ async fn described(
     Ok(groups)
 }
 
-/// Returns a group, or `None` if its coordinator says that it does not exist. Tries each kind of group that the broker supports.
+/// Returns a group, or `None` if its coordinator says that it does not exist. Tries each kind of group.
 pub(super) async fn one(cluster: &mut Cluster, id: &str) -> anyhow::Result<Option<Group>> {
-    let (key, ids) = ((CoordinatorKind::Group, id), vec![wire::group(id)]);
-    // The coordinator can change while a request is repeated.
-    let coordinator = async |cluster: &mut Cluster| cluster.coordinator(key.0, id).await;
-    if cluster
-        .any()
-        .await?
-        .offers::<ConsumerGroupDescribeRequest>()
-    {
-        let request = ConsumerGroupDescribeRequest::default().with_group_ids(ids.clone());
-        let code = |answer: &ConsumerGroupDescribeResponse| {
-            Code(answer.groups.first().map_or(0, |group| group.error_code))
-        };
-        let answer = cluster
-            .ask_coordinator(key, (&request, i16::MAX), code)
-            .await?;
-        if let Some(reported) = found(id, code(&answer), &answer.groups)? {
-            return Ok(Some(Group::consumer(reported, coordinator(cluster).await?)));
-        }
+    if let Some(group) = one_of_kind::<ConsumerGroupDescribeRequest>(cluster, id).await? {
+        return Ok(Some(group));
     }
-    let request = DescribeGroupsRequest::default().with_groups(ids.clone());
-    let code = |answer: &DescribeGroupsResponse| {
-        Code(answer.groups.first().map_or(0, |group| group.error_code))
-    };
-    let answer = cluster
-        .ask_coordinator(key, (&request, i16::MAX), code)
-        .await?;
-    let reported = found(id, code(&answer), &answer.groups)?;
-    if let Some(reported) = reported.filter(|reported| *reported.group_state != *DEAD) {
-        return Ok(Some(Group::classic(reported, coordinator(cluster).await?)));
+    if let Some(group) = one_of_kind::<DescribeGroupsRequest>(cluster, id).await? {
+        return Ok(Some(group));
     }
-    if cluster.any().await?.offers::<ShareGroupDescribeRequest>() {
-        let request = ShareGroupDescribeRequest::default().with_group_ids(ids);
-        let code = |answer: &ShareGroupDescribeResponse| {
-            Code(answer.groups.first().map_or(0, |group| group.error_code))
-        };
-        let answer = cluster
-            .ask_coordinator(key, (&request, i16::MAX), code)
-            .await?;
-        if let Some(reported) = found(id, code(&answer), &answer.groups)? {
-            return Ok(Some(Group::share(reported, coordinator(cluster).await?)));
-        }
-    }
-    Ok(None)
+    one_of_kind::<ShareGroupDescribeRequest>(cluster, id).await
 }
 
-/// Returns the description in a response, or `None` if there is no such group of this kind. Each other error says nothing about that.
-fn found<'a, T>(id: &str, code: Code, groups: &'a [T]) -> anyhow::Result<Option<&'a T>> {
+/// Returns a group, or `None` if the cluster has no group of this kind with the id.
+async fn one_of_kind<R: DescribeRequest>(
+    cluster: &mut Cluster,
+    id: &str,
+) -> anyhow::Result<Option<Group>> {
+    if !cluster.any().await?.offers::<R>() {
+        return Ok(None);
+    }
+    let request = R::for_groups(vec![wire::group(id)]);
+    let code = |response: &R::Response| {
+        R::descriptions(response)
+            .first()
+            .map_or(Code::NONE, R::code)
+    };
+    let response = cluster
+        .ask_coordinator((CoordinatorKind::Group, id), (&request, i16::MAX), code)
+        .await?;
+    if is_missing(id, code(&response))? {
+        return Ok(None);
+    }
+    // The coordinator can change while a request is repeated.
+    let coordinator = cluster.coordinator(CoordinatorKind::Group, id).await?;
+    let reported = R::descriptions(&response).first();
+    let group = reported.map(|reported| R::group(reported, coordinator));
+    Ok(group.filter(|group| group.state != DEAD))
+}
+
+/// Returns whether a code says that there is no such group of this kind. Fails for each other error, which leaves that open.
+fn is_missing(id: &str, code: Code) -> anyhow::Result<bool> {
     match code.error() {
-        None => Ok(groups.first()),
-        Some(Kafka::GroupIdNotFound | Kafka::UnsupportedVersion) => Ok(None),
+        None => Ok(false),
+        Some(Kafka::GroupIdNotFound | Kafka::UnsupportedVersion) => Ok(true),
         Some(_) => bail!("cannot describe the group {}: {code}", escape::line(id)),
     }
 }
@@ -305,9 +343,9 @@ mod tests {
 
     #[test]
     fn a_coordinator_that_is_not_ready_does_not_say_that_there_is_no_group() {
-        let of = |error: Kafka| found("g", Code(error.code()), &[()]).map(|found| found.is_some());
-        assert!(found("g", Code::NONE, &[()]).unwrap().is_some());
-        assert!(!of(Kafka::GroupIdNotFound).unwrap());
+        let of = |error: Kafka| is_missing("g", Code(error.code()));
+        assert!(!is_missing("g", Code::NONE).unwrap());
+        assert!(of(Kafka::GroupIdNotFound).unwrap());
         for error in [
             Kafka::NotCoordinator,
             Kafka::CoordinatorLoadInProgress,

@@ -98,9 +98,7 @@ pub(super) async fn hanging(
         .with_duration_filter(-1);
     let listed = states::list(cluster, &request).await?;
     if let Some(why) = listed.incomplete {
-        anyhow::bail!(
-            "cannot list all transactions: {why}; see chronosctl cluster health, and try again"
-        );
+        bail!("cannot list all transactions: {why}; see chronosctl cluster health, and try again");
     }
     let mut known = Vec::new();
     for listed in listed.entries {

@@ -2,7 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use admin_client::wire::{self, Cluster, Code, CoordinatorKind, Listing, TopicPartition};
+use admin_client::wire::{
+    self, Cluster, Code, CoordinatorKind, CoordinatorResponse, Listing, TopicPartition,
+};
 use kafka_protocol::messages::{
     DescribeTransactionsRequest, DescribeTransactionsResponse, ListTransactionsRequest,
     ListTransactionsResponse,
@@ -27,13 +29,13 @@ pub(super) async fn list(
     let answers = cluster
         .ask_all_coordinators(CoordinatorKind::Transaction, request, code)
         .await?;
-    for (broker, answer) in answers.entries {
+    for CoordinatorResponse { broker, body } in answers.entries {
         anyhow::ensure!(
-            answer.unknown_state_filters.is_empty(),
+            body.unknown_state_filters.is_empty(),
             "the broker does not know these states: {:?}",
-            answer.unknown_state_filters
+            body.unknown_state_filters
         );
-        listed.extend(answer.transaction_states.iter().map(|reported| Listed {
+        listed.extend(body.transaction_states.iter().map(|reported| Listed {
             id: reported.transactional_id.to_string(),
             coordinator: broker,
             producer_id: reported.producer_id.0,

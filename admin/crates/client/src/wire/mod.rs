@@ -18,7 +18,7 @@ pub use assignment::assigned_partitions;
 pub use cluster::{Cluster, CoordinatorKind, TopicInfo, TopicPartition};
 pub use code::{Code, denied};
 pub use connection::Connection;
-pub use lists::Listing;
+pub use lists::{CoordinatorResponse, Listing};
 pub use offsets::{EARLIEST, EpochEnd, LATEST};
 pub use settings::{BROKER, GROUP, TOPIC, settings_request};
 pub use topics::{create_topic, timeout_ms};

@@ -62,23 +62,7 @@ pub(super) async fn offsets<'a>(
     groups: &[&'a Group],
 ) -> BTreeMap<&'a str, Result<Offsets, String>> {
     let mut all = BTreeMap::new();
-    let connecting = Box::pin(connect(target, cluster_id));
-    let client = if groups.iter().any(|group| group.is_share_group()) {
-        let warn = |error: &anyhow::Error| {
-            output::warn(&format!(
-                "the lag of share groups needs the admin API of ChronosDB: {error:#}"
-            ));
-        };
-        connecting.await.inspect_err(warn).ok()
-    } else if groups.is_empty() {
-        None
-    } else {
-        timeout(OPTIONAL_TIMEOUT, connecting)
-            .await
-            .ok()
-            .and_then(Result::ok)
-    };
-    let Some(mut client) = client else {
+    let Some(mut client) = try_connect(target, cluster_id, groups).await else {
         return all;
     };
     let mut retry = unknown::retry();
@@ -96,7 +80,28 @@ pub(super) async fn offsets<'a>(
     all
 }
 
-/// Asks again while a coordinator or a leader is not ready.
+/// Connects to the admin API if there are groups to read. Warns of a failure only for share groups, which have no lag without that API.
+async fn try_connect(
+    target: &Target,
+    cluster_id: &str,
+    groups: &[&Group],
+) -> Option<GroupServiceClient<Channel>> {
+    if groups.is_empty() {
+        return None;
+    }
+    let connecting = Box::pin(connect(target, cluster_id));
+    if !groups.iter().any(|group| group.is_share_group()) {
+        return timeout(OPTIONAL_TIMEOUT, connecting).await.ok()?.ok();
+    }
+    let warn = |error: &anyhow::Error| {
+        output::warn(&format!(
+            "the lag of share groups needs the admin API of ChronosDB: {error:#}"
+        ));
+    };
+    connecting.await.inspect_err(warn).ok()
+}
+
+/// Returns the offsets of a group. Asks again while a coordinator or a leader is not ready.
 async fn offsets_of(
     client: &mut GroupServiceClient<Channel>,
     group: &Group,
@@ -113,8 +118,11 @@ async fn offsets_of(
         };
         if offsets.iter().all(|offset| offset.end_offset.is_some()) || !retry.pause().await {
             let offsets = offsets.into_iter().map(|offset| {
-                let (topic, partition) = (offset.topic.clone(), offset.partition);
-                (TopicPartition { topic, partition }, offset)
+                let place = TopicPartition {
+                    topic: offset.topic.clone(),
+                    partition: offset.partition,
+                };
+                (place, offset)
             });
             return Ok(offsets.collect());
         }

@@ -11,6 +11,7 @@ use admin_client::{
 };
 use anyhow::Context;
 use output::Format;
+use proto::admin::v1 as pb;
 use serde::Serialize;
 
 use super::{
@@ -79,6 +80,39 @@ struct ProgressRow {
     progress: Progress,
 }
 
+/// The position of a group in one partition. Its numbers have one source, so that they fit each other.
+struct Position {
+    committed: Option<i64>,
+    end: Option<i64>,
+    lag: Option<i64>,
+    /// The records in `lag`.
+    records: Option<i64>,
+}
+
+impl Position {
+    fn of_admin_api(group: &Group, offset: &pb::GroupOffset) -> Self {
+        let committed = Some(offset.committed_offset).filter(|offset| *offset >= 0);
+        let has_lag = group.is_share_group() || committed.is_some();
+        let lag = offset.lag.filter(|_| has_lag);
+        Self {
+            committed,
+            end: offset.end_offset,
+            lag,
+            records: lag.and(offset.lag_records),
+        }
+    }
+
+    fn of_kafka_api(group: &Group, committed: Option<i64>, end: Option<i64>) -> Self {
+        Self {
+            committed,
+            end,
+            // A share group can have finished records behind its start offset.
+            lag: lag::of_partition(committed, end).filter(|_| group.commits()),
+            records: None,
+        }
+    }
+}
+
 pub(super) async fn run(
     target: &Target,
     cluster: &mut Cluster,
@@ -86,7 +120,6 @@ pub(super) async fn run(
     ids: &[String],
     views: Views,
 ) -> anyhow::Result<ExitCode> {
-    let (mut states, mut members, mut offsets) = (Vec::new(), Vec::new(), Vec::new());
     let mut groups = Vec::new();
     for id in ids {
         let group = described::one(cluster, id).await?;
@@ -97,6 +130,9 @@ pub(super) async fn run(
         (shows_lag && group.is_share_group()) || (views.offsets && group.commits())
     });
     let counted = admin_api::offsets(target, cluster.id(), &counted.collect::<Vec<_>>()).await;
+    let mut states = Vec::new();
+    let mut members = Vec::new();
+    let mut offsets = Vec::new();
     let mut lacking = Vec::new();
     for group in &groups {
         let id = &group.id;
@@ -166,36 +202,26 @@ async fn offset_rows(
         .filter(|place| found(place).is_none());
     let ends = cluster.ends(&others.cloned().collect()).await?;
     let rows = places.into_iter().map(|place| {
-        let (reader, found) = (readers.get(place), found(place));
-        // All numbers of a row have one source, so that they fit each other.
-        let (committed, end, lag) = if let Some(found) = found {
-            let start = Some(found.committed_offset).filter(|offset| *offset >= 0);
-            let has_lag = group.is_share_group() || start.is_some();
-            (start, found.end_offset, found.lag.filter(|_| has_lag))
+        let reader = readers.get(place);
+        let found = found(place);
+        let position = if let Some(offset) = found {
+            Position::of_admin_api(group, offset)
         } else {
-            let (committed, end) = (
-                committed.get(place).copied(),
-                ends.get(place).copied().flatten(),
-            );
-            // A share group can have finished records behind its start offset.
-            (
-                committed,
-                end,
-                lag::of_partition(committed, end).filter(|_| group.commits()),
-            )
+            let end = ends.get(place).copied().flatten();
+            Position::of_kafka_api(group, committed.get(place).copied(), end)
         };
         if found.is_some() || ends.contains_key(place) {
-            total.add(place, end, lag);
+            total.add(place, position.end, position.lag);
         }
         let progress = found.and_then(|offset| offset.share.as_ref());
         OffsetRow {
             group: group.id.clone(),
             topic: place.topic.clone(),
             partition: place.partition,
-            committed,
-            end,
-            lag,
-            records: lag.and(found.and_then(|found| found.lag_records)),
+            committed: position.committed,
+            end: position.end,
+            lag: position.lag,
+            records: position.records,
             member: reader.map(|member| member.id.clone()),
             client: reader.map(|member| member.client.clone()),
             host: reader.map(|member| member.host.clone()),

@@ -75,10 +75,8 @@ pub(super) async fn run(
     let places = places(cluster, args, &committed).await?;
     let mut rows = plan(cluster, goal, &places, &committed).await?;
     let shares: Vec<_> = group.iter().filter(|_| is_share).collect();
-    for progress in admin_api::offsets(target, cluster.id(), &shares)
-        .await
-        .values()
-    {
+    let shares = admin_api::offsets(target, cluster.id(), &shares).await;
+    for progress in shares.values() {
         match progress {
             Ok(progress) => note_side_effects(progress, &mut rows),
             Err(why) => output::warn(&output::escape::line(why)),

@@ -32,8 +32,11 @@ pub(super) async fn read(
     let mut starts = BTreeMap::new();
     for reported in answer.groups.iter().flat_map(|group| &group.topics) {
         for at in &reported.partitions {
-            let (topic, partition) = (reported.topic_name.to_string(), at.partition_index);
-            let (place, code) = (TopicPartition { topic, partition }, Code(at.error_code));
+            let place = TopicPartition {
+                topic: reported.topic_name.to_string(),
+                partition: at.partition_index,
+            };
+            let code = Code(at.error_code);
             ensure!(
                 code.is_ok() || code.is_denied(),
                 "cannot read the start offset of {place}: {code}"

@@ -39,10 +39,12 @@ mod tests {
 
     #[tokio::test]
     async fn the_second_request_waits_like_the_first() {
-        let (load, loaded) = (FirstLoad::default(), CancellationToken::new());
+        let load = FirstLoad::default();
+        let loaded = CancellationToken::new();
         let topic = Some(TopicId::new_v4());
         let wait = || load.wait(topic, Duration::from_hours(1), loaded.cancelled());
-        let (mut first, mut second) = (pin!(wait()), pin!(wait()));
+        let mut first = pin!(wait());
+        let mut second = pin!(wait());
         assert_eq!(first.as_mut().now_or_never(), None);
         assert_eq!(second.as_mut().now_or_never(), None);
         loaded.cancel();

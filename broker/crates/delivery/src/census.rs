@@ -20,7 +20,8 @@ impl DeliveryContext {
     /// Calls `each` with the group, the topic, the partition and the progress of all that this node stores. Returns false if a shard is not
     /// loaded yet, or if the node is cut off.
     fn each_progress(&self, mut each: impl FnMut(&str, &str, PartitionKey, &Progress)) -> bool {
-        let (image, mut is_complete) = (self.store.metadata.image(), true);
+        let image = self.store.metadata.image();
+        let mut is_complete = true;
         for shard in self.store.own_shards() {
             let read = self.store.read(shard, |group, key, progress| {
                 if let Some(topic) = image.topic_by_id(key.topic) {

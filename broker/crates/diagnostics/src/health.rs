@@ -208,18 +208,17 @@ pub fn problems(broker: &Broker) -> Vec<Problem> {
     found
 }
 
+/// Returns the problem of an index of schedule keys that refuses writes. Only another cause than a full disk makes the node not ready.
 fn unwritable_key_index(broker: &Broker) -> Option<Problem> {
     let error = broker.registry.key_index_error()?;
-    let (reason, fix) = if error.is_disk_full() {
-        (
-            Reason::DiskLow,
-            "free disk space, and restart the node if this stays",
-        )
+    let why = |fix: &str| format!("records with schedule keys are refused: {error}; {fix}");
+    Some(if error.is_disk_full() {
+        let why = why("free disk space, and restart the node if this stays");
+        problem(Reason::DiskLow, "", why)
     } else {
-        (Reason::TaskFailed, "fix the cause, and restart the node")
-    };
-    let why = format!("records with schedule keys are refused: {error}; {fix}");
-    Some(problem(reason, "", why))
+        let why = why("fix the cause, and restart the node");
+        problem(Reason::TaskFailed, "", why)
+    })
 }
 
 fn late_backup(broker: &Broker) -> Option<Problem> {

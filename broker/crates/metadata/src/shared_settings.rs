@@ -73,7 +73,8 @@ impl Image {
     ///
     /// A start applies stored entries again, so the result for a stored level must never change.
     pub(super) fn raise_level(&mut self, level: Level, settings: SettingValues) -> Outcome {
-        let (before, shared_before) = (self.level, self.shares_settings());
+        let before = self.level;
+        let shared_before = self.shares_settings();
         let passes = |step: Level| before < step && step <= level;
         if self.has_members() && passes(Level(3)) {
             self.free_lost_ids();

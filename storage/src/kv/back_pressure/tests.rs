@@ -26,7 +26,8 @@ struct HeldFlush {
 impl HeldFlush {
     fn new() -> Self {
         let dir = tempfile::tempdir().unwrap();
-        let (path, fifo) = (dir.path().join("kv"), dir.path().join("fifo"));
+        let path = dir.path().join("kv");
+        let fifo = dir.path().join("fifo");
         let kv = Kv::open(&path).unwrap();
         mkfifoat(CWD, &fifo, Mode::RWXU).unwrap();
         link_tables(&path, &fifo);
@@ -113,7 +114,8 @@ fn assert_has_keys(kv: &Kv, keys: u32) {
 #[test]
 fn a_write_waits_for_the_recovery_from_a_failed_flush() {
     let dir = tempfile::tempdir().unwrap();
-    let (path, keys) = (dir.path().join("kv"), 20);
+    let path = dir.path().join("kv");
+    let keys = 20;
     let kv = Kv::open(&path).unwrap();
     write_across_failed_flush(&path, keys, |key| kv.write(&writes(key)).unwrap());
     drop(kv);
@@ -124,7 +126,8 @@ fn a_write_waits_for_the_recovery_from_a_failed_flush() {
 #[test]
 fn a_lazy_store_recovers_from_a_failed_flush() {
     let dir = tempfile::tempdir().unwrap();
-    let (path, keys) = (dir.path().join("kv"), 200);
+    let path = dir.path().join("kv");
+    let keys = 200;
     let kv = Kv::open_lazy(&path).unwrap();
     write_across_failed_flush(&path, keys, |key| {
         repeat_while_full(|| kv.write_lazily(writes(key)));
@@ -138,7 +141,8 @@ fn a_lazy_store_recovers_from_a_failed_flush() {
 #[test]
 fn a_store_of_runs_recovers_from_a_failed_flush() {
     let dir = tempfile::tempdir().unwrap();
-    let (path, keys) = (dir.path().join("runs"), 60);
+    let path = dir.path().join("runs");
+    let keys = 60;
     let open = || Runs::open(&path, Arc::new(|_, _| false)).unwrap();
     let runs = open();
     write_across_failed_flush(&path, keys, |key| {

@@ -54,13 +54,13 @@ impl Controller {
         }
         let id = node.registration.node;
         let Some(migrating) = &node.migration else {
-            return Err(ControlResponse::NotAgreed(mixed_releases(format_args!(
-                "node {id}"
-            ))));
+            let why = mixed_releases(&format!("node {id}"));
+            return Err(ControlResponse::NotAgreed(why));
         };
         let checked = {
             let earlier = self.identity.levels.nodes_below(Level::LATEST);
-            let (mut migration, now) = (self.migration.lock(), Instant::now());
+            let mut migration = self.migration.lock();
+            let now = Instant::now();
             migration.on_request(id, migrating.clone(), now);
             migration.check(&image, &earlier, now)
         };

@@ -236,13 +236,13 @@ fn why_seeds_differ(own: &Status, seeds: &[SeedAnswer]) -> Option<String> {
     let others = || other_nodes(own, seeds).map(|(_, other)| other);
     let answered: BTreeSet<NodeId> = others().chain([own]).map(|node| node.node_id).collect();
     others().chain([own]).find_map(|node| {
-        let (id, seen) = (node.node_id, &node.seen);
-        if !seen.contains(&own.node_id) {
+        let id = node.node_id;
+        if !node.seen.contains(&own.node_id) {
             return Some(format!(
                 "node {id} has not reached this node yet; it needs the same cluster.seeds, and a connection to this node"
             ));
         }
-        let missing = seen.difference(&answered).next()?;
+        let missing = node.seen.difference(&answered).next()?;
         Some(format!(
             "node {id} has seen node {missing}, which is not among the seeds of this node; set the same cluster.seeds on all nodes, or restart node {id} if node {missing} is gone"
         ))
@@ -273,21 +273,18 @@ pub(super) fn why_member_waits(own: &Status, seeds: &[SeedAnswer]) -> Option<Str
     (counted().count() * 2 > seeds.len()).then(|| first.to_string())
 }
 
-#[cfg(test)]
-pub(super) mod tests;
-
 /// Returns the last start of each node.
 pub(crate) fn registered(image: &Image) -> BTreeMap<NodeId, RegisteredStart> {
     let starts = image.brokers.iter().filter_map(|(id, broker)| {
         let member = broker.member.as_ref()?;
-        let (start, broker_epoch) = (member.start, member.broker_epoch);
-        Some((
-            *id,
-            RegisteredStart {
-                start,
-                broker_epoch,
-            },
-        ))
+        let start = RegisteredStart {
+            start: member.start,
+            broker_epoch: member.broker_epoch,
+        };
+        Some((*id, start))
     });
     starts.collect()
 }
+
+#[cfg(test)]
+pub(super) mod tests;

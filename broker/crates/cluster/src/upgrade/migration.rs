@@ -5,7 +5,6 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    fmt,
     time::Duration,
 };
 
@@ -38,14 +37,28 @@ pub(crate) struct MigratingNode {
     pub(crate) without: BTreeSet<NodeId>,
 }
 
-/// The last request of each node that waits for the migration, with its time.
+/// A node's request to be registered.
+#[derive(Debug)]
+struct Request {
+    node: MigratingNode,
+    received_at: Instant,
+}
+
+/// The state of a migration on the controller.
 #[derive(Debug, Default)]
-pub(crate) struct Migration(BTreeMap<NodeId, (MigratingNode, Instant)>);
+pub(crate) struct Migration {
+    /// The last request of each node that waits.
+    requests: BTreeMap<NodeId, Request>,
+}
 
 impl Migration {
     /// Notes that a node asks to be registered.
     pub(crate) fn on_request(&mut self, id: NodeId, node: MigratingNode, now: Instant) {
-        self.0.insert(id, (node, now));
+        let request = Request {
+            node,
+            received_at: now,
+        };
+        self.requests.insert(id, request);
     }
 
     /// Returns the shared settings of the migrated cluster, or why it is not migrated. The `earlier` nodes run the last release.
@@ -55,18 +68,21 @@ impl Migration {
         earlier: &[NodeId],
         now: Instant,
     ) -> Result<SettingValues, Obstacle> {
-        self.0
-            .retain(|_, (_, asked_at)| now - *asked_at <= REQUEST_VALID_FOR);
-        let waiting = || self.0.iter().map(|(id, (node, _))| (*id, node));
-        let is_given_up = |id: &NodeId| waiting().any(|(_, node)| node.without.contains(id));
+        self.requests
+            .retain(|_, request| now - request.received_at <= REQUEST_VALID_FOR);
+        let requests = &self.requests;
+        let is_given_up = |id: &NodeId| {
+            requests
+                .values()
+                .any(|request| request.node.without.contains(id))
+        };
         let needed = || image.brokers.keys().filter(|id| !is_given_up(id));
         if let Some(node) = needed().find(|id| earlier.contains(id)) {
-            return Err(Obstacle::MixedReleases(mixed_releases(format_args!(
-                "node {node}"
-            ))));
+            let why = mixed_releases(&format!("node {node}"));
+            return Err(Obstacle::MixedReleases(why));
         }
         let mut reasons = Vec::new();
-        let missing = needed().filter(|id| !self.0.contains_key(id));
+        let missing = needed().filter(|id| !requests.contains_key(id));
         let missing: Vec<String> = missing.map(ToString::to_string).collect();
         if !missing.is_empty() {
             reasons.push(format!(
@@ -75,8 +91,9 @@ impl Migration {
                 missing.join(",")
             ));
         }
-        let settings: SettingsOfNodes = waiting()
-            .map(|(id, node)| (id, node.settings.clone()))
+        let settings: SettingsOfNodes = requests
+            .iter()
+            .map(|(id, request)| (*id, request.node.settings.clone()))
             .collect();
         match check_settings(image, &settings) {
             Ok(shared) if reasons.is_empty() => return Ok(shared),
@@ -93,7 +110,7 @@ impl Migration {
 }
 
 /// Returns why a node of this release cannot run beside `other`, a node of the last release whose upgrade was never finished.
-pub(crate) fn mixed_releases(other: impl fmt::Display) -> String {
+pub(crate) fn mixed_releases(other: &str) -> String {
     format!(
         "the cluster is below level {}, and its nodes run different releases: {other} runs an earlier one; {WAYS_TO_UPGRADE}",
         Level::FLOOR
@@ -133,10 +150,8 @@ mod tests {
 
     #[test]
     fn it_waits_until_all_nodes_ask_at_the_same_time() {
-        let (image, now) = (
-            Image::of_three_nodes_at_first_level(&[NodeId(3)]),
-            Instant::now(),
-        );
+        let image = Image::of_three_nodes_at_first_level(&[NodeId(3)]);
+        let now = Instant::now();
         let mut migration = of_two_nodes(now);
         let why = why_it_waits(&mut migration, &image, now);
         assert!(
@@ -154,7 +169,8 @@ mod tests {
 
     #[test]
     fn one_node_can_give_up_another_whose_settings_count_if_it_returns() {
-        let (image, now) = (Image::of_three_nodes_at_first_level(&[]), Instant::now());
+        let image = Image::of_three_nodes_at_first_level(&[]);
+        let now = Instant::now();
         let mut migration = of_two_nodes(now);
         migration.on_request(NodeId(2), node("5", &[NodeId(3)]), now);
         migration.check(&image, &[], now).unwrap();
@@ -168,7 +184,8 @@ mod tests {
 
     #[test]
     fn only_a_needed_node_of_the_last_release_makes_the_cluster_a_mixed_one() {
-        let (image, now) = (Image::of_three_nodes_at_first_level(&[]), Instant::now());
+        let image = Image::of_three_nodes_at_first_level(&[]);
+        let now = Instant::now();
         let mut migration = of_two_nodes(now);
         let earlier = [NodeId(3), NodeId(7)];
         let mixed = Obstacle::MixedReleases(mixed_releases("node 3"));
@@ -179,7 +196,8 @@ mod tests {
 
     #[test]
     fn a_topic_with_the_name_of_an_internal_one_stops_it() {
-        let (mut image, now) = (Image::of_three_nodes_at_first_level(&[]), Instant::now());
+        let mut image = Image::of_three_nodes_at_first_level(&[]);
+        let now = Instant::now();
         image.apply(Command::CreateTopic {
             name: SHARE_GROUP_STATE.into(),
             topic_id: common::units::TopicId::from_u128(1),

@@ -65,8 +65,8 @@ pub(super) fn check_list<T>(
     list_result(reports_lack, listed)
 }
 
-/// No node lists a shard without a leader, so a client would take the sum of the lists for complete. A list has no coordinator that the
-/// client could look up again, so Kafka's clients do not expect `NOT_COORDINATOR`.
+/// Fails if a shard has no leader: no node lists that shard, so a client would take the sum of the lists for complete. Replaces
+/// `NOT_COORDINATOR`, which Kafka's clients do not expect, because a list has no coordinator that they could look up again.
 fn list_result<T>(lacks_leader: bool, listed: Result<T, Kafka>) -> Result<T, Kafka> {
     if lacks_leader || matches!(listed, Err(Kafka::NotCoordinator)) {
         return Err(Kafka::CoordinatorNotAvailable);

@@ -17,7 +17,7 @@ pub struct PullState {
     pub accepts_duplicates: bool,
     /// Whether an operator lets the worker skip records that the inbox has lost.
     pub skips_lost: bool,
-    /// The number of the inbox's partitions. Workers of release 0.3.0 do not say it.
+    /// The number of the inbox's partitions. A state that release 0.3.0 has stored lacks it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub inbox_partitions: Option<i32>,
     /// With `--overdue deliver`, the time at which the progress has begun. Records that were due before it are not held.

@@ -11,7 +11,7 @@
 //! | requests to the controller | `ControlRequest::level` | `ClusterMember::control` |
 //! | hidden frames | [`of_frame`] | the build |
 //!
-//! An optional field needs no level if an earlier release may drop it.
+//! An optional field needs no level if the last release may drop it.
 
 use std::fmt;
 

@@ -85,7 +85,7 @@ pub struct Plan {
     pub wrong_clock: Option<(NodeId, Millis)>,
     /// How long a sync takes.
     pub sync_ms_max: Millis,
-    /// The number of pushed units that a replica may leave without an ack; 0 in a cluster below the level of pushes.
+    /// The number of pushed units that a replica may leave without an ack. With 0, replicas fetch each response, as throttled ones do.
     pub push_window: usize,
     /// The network.
     pub noise: Noise,

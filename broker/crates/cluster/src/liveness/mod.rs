@@ -49,7 +49,7 @@ pub(super) struct HeartbeatAnswer {
     pub(super) has_bad_disk: bool,
     /// Whether its large calls to the sender get lost.
     pub(super) loses_large_packets: bool,
-    /// Whether the large calls of all other nodes to it get lost.
+    /// Whether the large calls of all other nodes to it get lost; `None` until it has joined.
     pub(super) gets_no_large_packets: Option<bool>,
     /// The time of its clock.
     pub(super) wall_ms: Option<i64>,

@@ -38,7 +38,7 @@ pub(super) struct KnownOffsets {
     pub(super) high_watermark: i64,
     /// The replica's log start offset.
     pub(super) log_start: Option<i64>,
-    /// The version of [`storage::log::LogDescription`] that the replica follows.
+    /// Always [`DESCRIPTION_VERSION`]. Only leaders of release 0.4.0 read it, but the encoding cannot leave out a field.
     pub(super) version: u32,
 }
 

@@ -239,8 +239,8 @@ pub(super) async fn get(broker: &Broker, id: &str) -> Result<pb::ReplayJob, Stat
         .map_err(|error| job_status(&error))
 }
 
-/// Lists a page of jobs, sorted by id. A request without a page size gets all jobs at once; the jobs
-/// lack their offsets if the response would be larger than clients accept.
+/// Lists a page of jobs, sorted by id. A request without a page size gets all jobs at once. The jobs lack their offsets if the
+/// response would be larger than clients accept.
 pub(super) fn list(
     jobs: &[ReplayJob],
     request: &pb::ListReplayJobsRequest,

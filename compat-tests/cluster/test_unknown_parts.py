@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import urllib.request
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -38,6 +39,7 @@ def test_a_command_names_the_part_that_is_not_known_and_fails(cluster: Cluster) 
     two.kill()
     wait_until("three partitions have no leader", lambda: sum(row["leader"] not in (1, 2, 3) for row in one.rows("cluster", "leaders")) == 3, WAIT_S, 0.2)
     assert ask(one, "ListTransactions", 0, {})["ErrorCode"] == COORDINATOR_NOT_AVAILABLE
+    assert "1 offline" in urllib.request.urlopen(f"http://{one.http}/ui/topics", timeout=WAIT_S).read().decode()
 
     with ThreadPoolExecutor(len(INCOMPLETE)) as pool:
         results = pool.map(lambda case: one.ctl(*case[0].split(), "-o", "json"), INCOMPLETE)

@@ -36,31 +36,32 @@ pub(super) fn partitions_or_all(
     if !only.is_empty() {
         return Err(invalid("partitions", "name the topic of these partitions"));
     }
-    let offline = if broker.member.is_some() {
-        led_offline(broker)
-    } else {
-        broker.registry.offline().len()
-    };
-    let offline = i32::try_from(offline).unwrap_or(i32::MAX);
-    Ok((broker.registry.online(), offline))
+    let (mut online, mut offline) = (Vec::new(), 0);
+    for key in led(broker) {
+        match broker.registry.get(key) {
+            Some(Slot::Online(partition)) => {
+                offline += i32::from(partition.log().is_poisoned().is_some());
+                online.push(partition);
+            }
+            _ => offline += 1,
+        }
+    }
+    Ok((online, offline))
 }
 
-/// Returns the number of partitions that this node should lead, but cannot serve.
-fn led_offline(broker: &Broker) -> usize {
+/// Returns the partitions that this node leads according to its metadata. A node that runs alone leads all.
+fn led(broker: &Broker) -> Vec<PartitionKey> {
     let image = broker.metadata.image();
     let led = image.topics.values().flat_map(|topic| {
         let partitions = (0i32..).zip(&topic.partitions);
-        let led = partitions.filter(|(_, state)| state.leader == Some(broker.node_id));
+        let led = partitions
+            .filter(|(_, state)| broker.member.is_none() || state.leader == Some(broker.node_id));
         led.map(|(index, _)| PartitionKey {
             topic: topic.id,
             index,
         })
     });
-    let is_offline = |key: &PartitionKey| match broker.registry.get(*key) {
-        Some(Slot::Online(partition)) => partition.log().is_poisoned().is_some(),
-        _ => true,
-    };
-    led.filter(is_offline).count()
+    led.collect()
 }
 
 /// Returns the numbers of the partitions `only` of a topic, or of all if `only` is empty. In a cluster, other nodes may lead them.

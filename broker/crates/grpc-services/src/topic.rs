@@ -95,14 +95,14 @@ impl Service {
         };
         for index in 0..count(topic) {
             match self.slot(topic, index) {
+                // The leaders of the others are asked for these.
+                _ if !self.leads(topic, index) => {}
                 Some(Slot::Online(partition)) => {
                     message.unavailable_partitions +=
                         i32::from(partition.log().is_poisoned().is_some());
                     message.bytes += conversions::to_i64(partition.log().size_bytes());
                     message.held += conversions::to_i64(partition.held().size().records);
                 }
-                // The leaders of the others are asked for these.
-                _ if !self.leads(topic, index) => {}
                 Some(Slot::Following(_) | Slot::Offline { .. }) | None => {
                     message.unavailable_partitions += 1;
                 }

@@ -9,7 +9,7 @@ use tonic::Status;
 
 use crate::{kafka, pages};
 
-pub(super) async fn respond(
+pub(super) fn respond(
     broker: &Broker,
     caller: &Caller,
     request: &pb::ListGroupsRequest,
@@ -17,8 +17,6 @@ pub(super) async fn respond(
     let fits = |wanted: &[String], is: &str| {
         wanted.is_empty() || wanted.iter().any(|w| w.eq_ignore_ascii_case(is))
     };
-    // With older metadata than the node that asks, this one would leave out the shards that it has just got.
-    broker.catch_up().await;
     let mut groups = broker
         .groups
         .list()

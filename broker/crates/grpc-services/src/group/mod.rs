@@ -47,7 +47,7 @@ impl GroupService for Service {
         request: Request<pb::ListGroupsRequest>,
     ) -> Result<Response<pb::ListGroupsResponse>, Status> {
         let caller = caller_of(&request);
-        let groups = list::respond(&self.broker, &caller, request.get_ref()).await?;
+        let groups = list::respond(&self.broker, &caller, request.get_ref())?;
         Ok(Response::new(groups))
     }
 

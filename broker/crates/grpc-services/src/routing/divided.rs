@@ -138,9 +138,10 @@ pub(super) fn all_leaders(image: &Image) -> (Vec<NodeId>, i32) {
 }
 
 /// Returns the number of partitions of a topic that have got another leader since. Both leaders can have left them out of their responses.
-pub(super) fn moved(before: &Topic, now: &Image) -> usize {
+pub(super) fn moved(before: &Topic, now: &Image) -> i32 {
     let now = now.topic_by_id(before.id);
-    now.map_or(0, |now| new_leaders(&before.partitions, &now.partitions))
+    let count = now.map_or(0, |now| new_leaders(&before.partitions, &now.partitions));
+    i32::try_from(count).unwrap_or(i32::MAX)
 }
 
 /// A partition that had no leader is not counted here, because it is known to be missing.
@@ -224,7 +225,12 @@ impl Cluster {
             (parts.collect::<Result<_, Status>>()?, 0)
         };
         let parts = parts.into_iter().map(async |(leader, part)| {
-            let response = self.ask(leader, path, part.clone()).await;
+            // A part that names its partitions gets an error from a node that does not lead them.
+            let response = if topic.is_empty() {
+                self.ask_leader(leader, path, part.clone()).await
+            } else {
+                self.ask(leader, path, part.clone()).await
+            };
             (part, response)
         });
         let (mut failed, mut again) = (None, Vec::new());
@@ -243,8 +249,8 @@ impl Cluster {
         let Some(failed) = failed else {
             if topic.is_empty() {
                 let now = self.image();
-                let count: usize = image.topics.values().map(|topic| moved(topic, &now)).sum();
-                unavailable = unavailable.saturating_add(count.try_into().unwrap_or(i32::MAX));
+                let moved = image.topics.values().map(|topic| moved(topic, &now));
+                unavailable = moved.fold(unavailable, i32::saturating_add);
             }
             return request.merge(std::mem::take(done), unavailable);
         };

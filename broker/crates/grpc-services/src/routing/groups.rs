@@ -57,9 +57,8 @@ impl Cluster {
             return Err(no_leader(CONSUMER_OFFSETS, *partition));
         }
         let parts = coordinators.into_keys();
-        let parts = parts.map(|id| self.ask(id, path, request.clone()));
+        let parts = parts.map(|id| self.ask_leader(id, path, request.clone()));
         let parts = try_join_all(parts).await?;
-        self.nodes.broker.catch_up().await;
         let shards = image.topics.get(CONSUMER_OFFSETS);
         if shards.is_some_and(|shards| moved(shards, &self.image()) > 0) {
             return Err(not_leader(

@@ -13,6 +13,7 @@ mod call;
 mod divided;
 mod groups;
 mod jobs;
+mod metadata_versions;
 mod nodes;
 mod replay;
 mod replay_part;
@@ -188,7 +189,10 @@ where
             Origin::Node(broker) => {
                 access::take_over(broker, &mut request);
                 let (calls, broker) = (self.calls.clone(), Arc::clone(broker));
-                Box::pin(async move { Ok(call_services(calls, &broker, request).await) })
+                Box::pin(async move {
+                    let respond = |request| call_services(calls, &broker, request);
+                    Ok(metadata_versions::respond(&broker, request, respond).await)
+                })
             }
         }
     }
@@ -228,6 +232,21 @@ impl Cluster {
         A: Message + Default + 'static,
     {
         ask(path, request, |request| self.send(node, request)).await
+    }
+
+    /// Asks a node about the partitions that it leads. The node knows the leaders at least as well as this one did before the call, and this one
+    /// afterwards knows them at least as well as that node.
+    async fn ask_leader<Q, A>(&self, node: NodeId, path: &str, request: Q) -> Result<A, Status>
+    where
+        Q: Message + 'static,
+        A: Message + Default + 'static,
+    {
+        let send = |request| self.send(node, request);
+        let broker = &self.nodes.broker;
+        ask(path, request, |request| {
+            metadata_versions::call(broker, request, send)
+        })
+        .await
     }
 
     /// Calls a method of a node, and returns its stream of responses.

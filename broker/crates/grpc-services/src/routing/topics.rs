@@ -8,7 +8,7 @@ use proto::admin::v1 as pb;
 use tokio::time::timeout;
 use tonic::{Status, codegen::http};
 
-use super::{Cluster, TIMEOUT, call::Call, leader_of, response};
+use super::{Cluster, TIMEOUT, call::Call, divided::moved, leader_of, response};
 use crate::{data::Body, produce};
 
 const GET_TOPIC: &str = "/chronos.admin.v1.TopicService/GetTopic";
@@ -56,7 +56,7 @@ impl Cluster {
         let found: pb::GetTopicResponse = found?;
         let mut topics: Vec<_> = found.topic.into_iter().collect();
         let topic_of = |found: pb::GetTopicResponse| found.topic.into_iter().collect();
-        self.add_sizes(&mut topics, GET_TOPIC, &request, topic_of)
+        self.sum_sizes(&mut topics, GET_TOPIC, &request, topic_of)
             .await;
         Ok(topics.pop().unwrap_or_default())
     }
@@ -71,14 +71,14 @@ impl Cluster {
             Err(status) => return status.into_http(),
         };
         let topics_of = |page: pb::ListTopicsResponse| page.topics;
-        self.add_sizes(&mut page.topics, call.path(), &request, topics_of)
+        self.sum_sizes(&mut page.topics, call.path(), &request, topics_of)
             .await;
         response(Ok(page))
     }
 
-    /// Adds the sizes of the partitions that other nodes lead. They get the request with which this node has found the topics. Partitions of nodes that do
-    /// not respond are unavailable.
-    async fn add_sizes<Q, A>(
+    /// Sets the sizes of topics to the sums of what their leaders report. The leaders get the request with which this node has found the topics. A
+    /// partition is unavailable if its leader does not respond, or changes meanwhile.
+    async fn sum_sizes<Q, A>(
         &self,
         topics: &mut [pb::Topic],
         path: &str,
@@ -89,13 +89,15 @@ impl Cluster {
         A: Message + Default + 'static,
     {
         let image = self.image();
-        let nodes = image
-            .brokers
-            .keys()
-            .copied()
-            .filter(|id| *id != self.own_id());
+        for topic in &mut *topics {
+            topic.bytes = 0;
+            topic.held = 0;
+            topic.rates = topic.rates.map(|_| pb::Rates::default());
+            topic.unavailable_partitions = led_by(&image, topic, NodeId::NONE);
+        }
+        let nodes = image.brokers.keys().copied();
         let nodes = nodes.filter(|id| topics.iter().any(|topic| led_by(&image, topic, *id) > 0));
-        let answers = nodes.map(async |id| (id, self.ask(id, path, request.clone()).await));
+        let answers = nodes.map(async |id| (id, self.ask_leader(id, path, request.clone()).await));
         for (id, answer) in join_all(answers).await {
             let others = answer.map_or_default(topics_of);
             for topic in &mut *topics {
@@ -110,8 +112,12 @@ impl Cluster {
                 }
             }
         }
+        let now = self.image();
         for topic in topics {
-            topic.unavailable_partitions += led_by(&image, topic, NodeId::NONE);
+            let before = image.topics.get(&topic.name);
+            let moved = before.map_or(0, |before| moved(before, &now));
+            let unavailable = topic.unavailable_partitions.saturating_add(moved);
+            topic.unavailable_partitions = unavailable.min(topic.partition_count);
         }
     }
 
@@ -208,6 +214,6 @@ fn led_by(image: &Image, topic: &pb::Topic, node: NodeId) -> i32 {
     let led = partitions
         .into_iter()
         .flatten()
-        .filter(|p| p.leader == Some(node));
+        .filter(|p| p.leader_id() == node);
     i32::try_from(led.count()).unwrap_or(i32::MAX)
 }

@@ -21,7 +21,7 @@ use std::{collections::HashMap, pin::Pin, sync::Arc};
 
 use common::units::{DueTime, ScheduleId, TimestampMs};
 use data_plane::Broker;
-use futures::Stream;
+use futures::{Stream, StreamExt};
 use kafka_compat::record_headers::{DELIVER_BY, SCHEDULE_KEY};
 use partition::KeyChange;
 use partition::held::{
@@ -292,11 +292,14 @@ impl ScheduleService for Service {
     ) -> Result<Response<Self::WatchScheduleStream>, Status> {
         let request = compacted(request.into_inner());
         let interval = watch_interval(request.interval)?;
-        lookup::partitions_or_all(&self.broker, &request.topic, &request.partitions)?;
         let broker = Arc::clone(&self.broker);
         let count = move || counts::counts_now(Arc::clone(&broker), request.clone());
-        let stream = watch(self.stopped.clone(), interval, count);
-        Ok(Response::new(Box::pin(stream)))
+        let mut stream = Box::pin(watch(self.stopped.clone(), interval, count).peekable());
+        // The first count is made before the response begins, so that its error is that of the call.
+        if let Some(Err(status)) = stream.as_mut().peek().await {
+            return Err(status.clone());
+        }
+        Ok(Response::new(stream))
     }
 
     async fn upsert_schedule(

@@ -137,12 +137,16 @@ pub(super) async fn connect(
     let admin = target.admin().await?;
     let channel = grpc::connect(&admin, Some(TIMEOUT)).await?;
     let mut client = ClusterServiceClient::new(channel.clone());
-    // A user who may describe a group need not be allowed to describe the cluster.
-    if let Ok(answer) = client.get_cluster(pb::GetClusterRequest {}).await {
-        ensure!(
+    match client.get_cluster(pb::GetClusterRequest {}).await {
+        Ok(answer) => ensure!(
             answer.get_ref().cluster_id == cluster_id,
             "{admin} belongs to another cluster: give the right address with --admin"
-        );
+        ),
+        Err(status) if status.code() == tonic::Code::Unauthenticated => {
+            return Err(grpc::to_error(status));
+        }
+        // A user who may describe a group need not be allowed to describe the cluster.
+        Err(_) => {}
     }
     Ok(GroupServiceClient::new(channel).max_decoding_message_size(usize::MAX))
 }

@@ -9,9 +9,11 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from harness.cluster import Cluster
+from harness.node import Node
 from harness.probes import ask
 from harness.waiting import WAIT_S, wait_until
 
+NOT_LEADER_OR_FOLLOWER = 6
 COORDINATOR_NOT_AVAILABLE = 15
 ONE_SHARD = ["offsets.topic.num.partitions=1", "transaction.state.log.num.partitions=1", "share.coordinator.state.topic.num.partitions=1"]
 # Each command, the lags that it prints, and a part of its error.
@@ -24,6 +26,15 @@ INCOMPLETE = [
     ("schedule stats", [], "3 partitions are offline"),
     ("dedup stats", [], "3 partitions are offline"),
 ]
+
+
+def leader_hint(node: Node, topic: str) -> dict[str, int]:
+    """Fetches from a node that does not lead the first partition of a topic. Returns the leader that the response names."""
+    topic_id = ask(node, "Metadata", 12, {"Topics": [{"Name": topic}]})["Topics"][0]["TopicId"]
+    response = ask(node, "Fetch", 16, {"Topics": [{"TopicId": topic_id, "Partitions": [{"Partition": 0}]}]})
+    partition = response["Responses"][0]["Partitions"][0]
+    assert partition["ErrorCode"] == NOT_LEADER_OR_FOLLOWER
+    return partition["CurrentLeader"]
 
 
 @pytest.mark.slow
@@ -39,6 +50,7 @@ def test_a_command_names_the_part_that_is_not_known_and_fails(cluster: Cluster) 
     two.kill()
     wait_until("three partitions have no leader", lambda: sum(row["leader"] not in (1, 2, 3) for row in one.rows("cluster", "leaders")) == 3, WAIT_S, 0.2)
     assert ask(one, "ListTransactions", 0, {})["ErrorCode"] == COORDINATOR_NOT_AVAILABLE
+    assert leader_hint(one, "t") == {"LeaderId": -1, "LeaderEpoch": -1}, "with an epoch, the response has a hint that crashes librdkafka"
     assert "1 offline" in urllib.request.urlopen(f"http://{one.http}/ui/topics", timeout=WAIT_S).read().decode()
 
     with ThreadPoolExecutor(len(INCOMPLETE)) as pool:
@@ -56,3 +68,4 @@ def test_a_command_names_the_part_that_is_not_known_and_fails(cluster: Cluster) 
         return not done.returncode
 
     wait_until("the lags are known", is_complete, WAIT_S)
+    assert leader_hint(one, "t")["LeaderId"] == 2

@@ -359,7 +359,8 @@ fn failed(
     if hint && version >= LEADER_HINTS {
         let index = usize::try_from(asked.index).ok();
         let known = index.and_then(|i| topic.partitions.get(i));
-        body.current_leader = known.map(|p| (p.leader_id().0, p.leader_epoch));
+        // A hint with the leader -1 makes librdkafka 2.16 read memory that it has not set: it crashes, or never reads a partition again.
+        body.current_leader = known.and_then(|p| Some((p.leader?.0, p.leader_epoch)));
     }
     body
 }

@@ -28,13 +28,13 @@ INCOMPLETE = [
 ]
 
 
-def leader_hint(node: Node, topic: str) -> dict[str, int]:
-    """Fetches from a node that does not lead the first partition of a topic. Returns the leader that the response names."""
+def leader_hint(node: Node, topic: str) -> dict[str, int] | None:
+    """Fetches from a node that does not lead the first partition of a topic. Returns the leader that the response names, if any."""
     topic_id = ask(node, "Metadata", 12, {"Topics": [{"Name": topic}]})["Topics"][0]["TopicId"]
     response = ask(node, "Fetch", 16, {"Topics": [{"TopicId": topic_id, "Partitions": [{"Partition": 0}]}]})
     partition = response["Responses"][0]["Partitions"][0]
     assert partition["ErrorCode"] == NOT_LEADER_OR_FOLLOWER
-    return partition["CurrentLeader"]
+    return partition.get("CurrentLeader")
 
 
 @pytest.mark.slow
@@ -50,7 +50,7 @@ def test_a_command_names_the_part_that_is_not_known_and_fails(cluster: Cluster) 
     two.kill()
     wait_until("three partitions have no leader", lambda: sum(row["leader"] not in (1, 2, 3) for row in one.rows("cluster", "leaders")) == 3, WAIT_S, 0.2)
     assert ask(one, "ListTransactions", 0, {})["ErrorCode"] == COORDINATOR_NOT_AVAILABLE
-    assert leader_hint(one, "t") == {"LeaderId": -1, "LeaderEpoch": -1}, "with an epoch, the response has a hint that crashes librdkafka"
+    assert leader_hint(one, "t") is None, "a hint without a leader crashes librdkafka"
     assert "1 offline" in urllib.request.urlopen(f"http://{one.http}/ui/topics", timeout=WAIT_S).read().decode()
 
     with ThreadPoolExecutor(len(INCOMPLETE)) as pool:

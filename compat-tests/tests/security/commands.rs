@@ -202,6 +202,11 @@ fn a_user_may_do_what_its_acls_allow() -> anyhow::Result<()> {
     ] {
         app.fails(line, needed)?;
     }
+    admin.text("acl add --user app --cluster --operation describe")?;
+    let listed = &app.rows("group list")?[0];
+    assert_eq!(listed["group"], "billing");
+    assert!(listed["members"].is_null() && listed["lag"].is_null());
+    admin.text("acl delete --user app --cluster --operation describe")?;
     admin.text("acl add --user app --topic orders --operation describe")?;
     app.fails("produce orders -v a", "Write on Topic:orders")?;
     app.fails("consume orders --follow", "Read on Topic:orders")?;

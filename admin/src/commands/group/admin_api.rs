@@ -68,6 +68,11 @@ pub(super) async fn offsets<'a>(
     let mut retry = unknown::retry();
     for group in groups {
         let offsets = offsets_of(&mut client, group, &mut retry).await;
+        // The API may know the user by another name than Kafka's port, which has the lag of such a group, too.
+        let is_denied = |status: &tonic::Status| status.code() == tonic::Code::PermissionDenied;
+        if group.commits() && offsets.as_ref().is_err_and(is_denied) {
+            continue;
+        }
         let why = |status| {
             format!(
                 "cannot read the lag of {}: {}",

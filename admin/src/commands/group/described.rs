@@ -37,7 +37,7 @@ pub(super) struct Group {
     pub(super) assignor: String,
     /// The id of the broker that coordinates the group.
     pub(super) coordinator: i32,
-    /// `None` if this command does not know the kind of group.
+    /// `None` if the group is only listed: this command does not know its kind, or the user may not describe it.
     pub(super) members: Option<Vec<Member>>,
 }
 
@@ -267,8 +267,8 @@ pub(super) async fn all(cluster: &mut Cluster) -> anyhow::Result<Listing<Group>>
     })
 }
 
-/// Returns the descriptions of listed groups of one kind. Leaves out groups that were deleted since they were listed, or that the user may not
-/// describe.
+/// Returns the descriptions of listed groups of one kind. Leaves out groups that were deleted since they were listed. A group that the user may
+/// not describe is returned as listed.
 async fn described<R: DescribeRequest>(
     cluster: &mut Cluster,
     broker: i32,
@@ -282,7 +282,9 @@ async fn described<R: DescribeRequest>(
         let group = R::group(reported, broker);
         if code.is_ok() && group.state != DEAD {
             groups.push(group);
-        } else if !code.is_denied() {
+        } else if code.is_denied() {
+            groups.extend(listed.iter().find(|listed| listed.id == group.id).cloned());
+        } else {
             // The group may have another coordinator or another kind by now.
             groups.extend(one(cluster, &group.id).await?);
         }

@@ -34,16 +34,14 @@ pub(super) async fn run(
     groups.retain(|group| {
         states.is_empty() || states.iter().any(|s| s.eq_ignore_ascii_case(&group.state))
     });
+    let described = || groups.iter().filter(|group| group.members.is_some());
     let mut committed = BTreeMap::new();
-    for group in groups.iter().filter(|group| group.commits()) {
+    for group in described().filter(|group| group.commits()) {
         committed.insert(&group.id, lag::committed(cluster, &group.id).await?);
     }
     let places = committed.values().flat_map(BTreeMap::keys);
     let ends = cluster.ends(&places.cloned().collect()).await?;
-    let shares: Vec<_> = groups
-        .iter()
-        .filter(|group| group.is_share_group())
-        .collect();
+    let shares: Vec<_> = described().filter(|group| group.is_share_group()).collect();
     let shares = admin_api::offsets(target, cluster.id(), &shares).await;
     let mut rows = Vec::new();
     let mut lacking = Vec::from_iter(listing.incomplete);

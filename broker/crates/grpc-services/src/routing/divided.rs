@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use common::units::NodeId;
-use futures::future::join_all;
+use futures::future::{join_all, try_join_all};
 use metadata::{Image, PartitionState, Topic};
 use prost::Message;
 use proto::admin::v1 as pb;
@@ -199,38 +199,30 @@ impl Cluster {
         progress: &mut Progress<Q>,
     ) -> Result<Q::Response, Status> {
         let topic = request.topic();
+        if topic.is_empty() {
+            return self.merged_for_all_topics(path, request).await;
+        }
         let Progress { done, left } = progress;
-        let (parts, mut unavailable) = if topic.is_empty() {
-            let (leaders, unavailable) = all_leaders(image);
-            let parts = leaders.into_iter().map(|leader| (leader, request.clone()));
-            (parts.collect::<Vec<_>>(), unavailable)
-        } else {
-            let only = left.as_deref().unwrap_or(request.partitions());
-            let Some(leaders) = by_leader(image, topic, only) else {
-                return self.ask(self.own_id(), path, request.clone()).await;
-            };
-            if let Some(partition) = leaders
-                .get(&NodeId::NONE)
-                .and_then(|without| without.first())
-            {
-                return Err(no_leader(topic, *partition));
-            }
-            let parts = leaders.iter().map(|(leader, own)| {
-                let others = leaders.iter().filter(|(other, _)| *other != leader);
-                let others = others.flat_map(|(_, theirs)| theirs);
-                let before = done.iter().flat_map(|(part, _)| part.partitions());
-                let others: Vec<_> = others.chain(before).copied().collect();
-                Ok((*leader, request.part(own, &others)?))
-            });
-            (parts.collect::<Result<_, Status>>()?, 0)
+        let only = left.as_deref().unwrap_or(request.partitions());
+        let Some(leaders) = by_leader(image, topic, only) else {
+            return self.ask(self.own_id(), path, request.clone()).await;
         };
+        if let Some(partition) = leaders
+            .get(&NodeId::NONE)
+            .and_then(|without| without.first())
+        {
+            return Err(no_leader(topic, *partition));
+        }
+        let parts = leaders.iter().map(|(leader, own)| {
+            let others = leaders.iter().filter(|(other, _)| *other != leader);
+            let others = others.flat_map(|(_, theirs)| theirs);
+            let before = done.iter().flat_map(|(part, _)| part.partitions());
+            let others: Vec<_> = others.chain(before).copied().collect();
+            Ok((*leader, request.part(own, &others)?))
+        });
+        let parts: Vec<_> = parts.collect::<Result<_, Status>>()?;
         let parts = parts.into_iter().map(async |(leader, part)| {
-            // A part that names its partitions gets an error from a node that does not lead them.
-            let response = if topic.is_empty() {
-                self.ask_leader(leader, path, part.clone()).await
-            } else {
-                self.ask(leader, path, part.clone()).await
-            };
+            let response = self.ask(leader, path, part.clone()).await;
             (part, response)
         });
         let (mut failed, mut again) = (None, Vec::new());
@@ -247,19 +239,33 @@ impl Cluster {
             }
         }
         let Some(failed) = failed else {
-            if topic.is_empty() {
-                let now = self.image();
-                let moved = image.topics.values().map(|topic| moved(topic, &now));
-                unavailable = moved.fold(unavailable, i32::saturating_add);
-            }
-            return request.merge(std::mem::take(done), unavailable);
+            return request.merge(std::mem::take(done), 0);
         };
-        if topic.is_empty() {
-            done.clear();
-        } else {
-            *left = Some(again);
-        }
+        *left = Some(again);
         Err(failed)
+    }
+
+    /// Asks each leader about all partitions that it leads, and merges the responses. Asks again if leaders have changed meanwhile.
+    async fn merged_for_all_topics<Q: Divided>(
+        &self,
+        path: &str,
+        request: &Q,
+    ) -> Result<Q::Response, Status> {
+        let mut attempts = self.attempts();
+        loop {
+            let image = attempts.image();
+            let (leaders, leaderless) = all_leaders(&image);
+            let responses = leaders.into_iter();
+            let responses = responses.map(|leader| self.ask_leader(leader, path, request.clone()));
+            let responses = try_join_all(responses).await?;
+            let now = self.image();
+            let moved = image.topics.values().map(|topic| moved(topic, &now));
+            let moved = moved.fold(0, i32::saturating_add);
+            if moved == 0 || !attempts.again().await {
+                let parts = responses.into_iter().map(|part| (request.clone(), part));
+                return request.merge(parts.collect(), leaderless.saturating_add(moved));
+            }
+        }
     }
 }
 

@@ -76,8 +76,8 @@ impl Cluster {
         response(Ok(page))
     }
 
-    /// Sets the sizes of topics to the sums of what their leaders report. The leaders get the request with which this node has found the topics. A
-    /// partition is unavailable if its leader does not respond, or changes meanwhile.
+    /// Sets the sizes of topics to the sums of what their leaders report. The leaders get the request with which this node has found the topics. They
+    /// are asked again if leaders change meanwhile. A partition is unavailable if its leader does not respond, or keeps changing.
     async fn sum_sizes<Q, A>(
         &self,
         topics: &mut [pb::Topic],
@@ -88,15 +88,46 @@ impl Cluster {
         Q: Message + Clone + 'static,
         A: Message + Default + 'static,
     {
-        let image = self.image();
+        let mut attempts = self.attempts();
+        loop {
+            let image = attempts.image();
+            self.sum_once(topics, &image, path, request, topics_of)
+                .await;
+            let now = self.image();
+            let mut has_moved = false;
+            for topic in &mut *topics {
+                let before = image.topics.get(&topic.name);
+                let moved = before.map_or(0, |before| moved(before, &now));
+                let unavailable = topic.unavailable_partitions.saturating_add(moved);
+                topic.unavailable_partitions = unavailable.min(topic.partition_count);
+                has_moved |= moved > 0;
+            }
+            if !has_moved || !attempts.again().await {
+                return;
+            }
+        }
+    }
+
+    /// Sums the sizes that the leaders of `image` report.
+    async fn sum_once<Q, A>(
+        &self,
+        topics: &mut [pb::Topic],
+        image: &Image,
+        path: &str,
+        request: &Q,
+        topics_of: fn(A) -> Vec<pb::Topic>,
+    ) where
+        Q: Message + Clone + 'static,
+        A: Message + Default + 'static,
+    {
         for topic in &mut *topics {
             topic.bytes = 0;
             topic.held = 0;
             topic.rates = topic.rates.map(|_| pb::Rates::default());
-            topic.unavailable_partitions = led_by(&image, topic, NodeId::NONE);
+            topic.unavailable_partitions = led_by(image, topic, NodeId::NONE);
         }
         let nodes = image.brokers.keys().copied();
-        let nodes = nodes.filter(|id| topics.iter().any(|topic| led_by(&image, topic, *id) > 0));
+        let nodes = nodes.filter(|id| topics.iter().any(|topic| led_by(image, topic, *id) > 0));
         let answers = nodes.map(async |id| (id, self.ask_leader(id, path, request.clone()).await));
         for (id, answer) in join_all(answers).await {
             let others = answer.map_or_default(topics_of);
@@ -108,16 +139,9 @@ impl Cluster {
                         topic.rates = topic.rates.zip(other.rates).map(|(a, b)| a + b);
                         topic.unavailable_partitions += other.unavailable_partitions;
                     }
-                    None => topic.unavailable_partitions += led_by(&image, topic, id),
+                    None => topic.unavailable_partitions += led_by(image, topic, id),
                 }
             }
-        }
-        let now = self.image();
-        for topic in topics {
-            let before = image.topics.get(&topic.name);
-            let moved = before.map_or(0, |before| moved(before, &now));
-            let unavailable = topic.unavailable_partitions.saturating_add(moved);
-            topic.unavailable_partitions = unavailable.min(topic.partition_count);
         }
     }
 

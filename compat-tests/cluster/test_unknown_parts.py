@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import json
+import subprocess
 import urllib.request
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
 from harness.cluster import Cluster
+from harness.environment import chronosctl
 from harness.node import Node
 from harness.probes import ask
 from harness.waiting import WAIT_S, wait_until
@@ -69,3 +71,6 @@ def test_a_command_names_the_part_that_is_not_known_and_fails(cluster: Cluster) 
 
     wait_until("the lags are known", is_complete, WAIT_S)
     assert leader_hint(one, "t")["LeaderId"] == 2
+
+    done = subprocess.run([chronosctl(), "--bootstrap", one.kafka, "--admin", f"{one.host}:1", "group", "list"], capture_output=True, text=True, check=False)
+    assert done.returncode == 1 and "workers" in done.stdout and "needs the admin API" in done.stderr, done

@@ -47,7 +47,7 @@ pub enum DedupCommand {
         #[arg(long)]
         dry_run: bool,
     },
-    /// Count message ids and duplicates
+    /// Estimate the number of message ids, and count duplicates
     Stats {
         /// The topic [default: all with message ids]
         #[arg(short, long)]

@@ -16,7 +16,10 @@ use output::{Format, dead_letter::DeadLetter};
 use proto::admin::v1::{self as pb, group_service_client::GroupServiceClient};
 use rdkafka::message::BorrowedMessage;
 
-use super::topic_reader::{Isolation, TopicReader};
+use super::{
+    topic_reader::{Isolation, TopicReader},
+    unknown,
+};
 
 /// Returns `None` if the record is not a dead letter.
 fn dead_letter(record: &BorrowedMessage<'_>) -> Option<DeadLetter> {
@@ -50,17 +53,10 @@ async fn states(target: &Target, topic: &str) -> anyhow::Result<States> {
     Ok(answer.map_err(grpc::to_error)?.into_inner())
 }
 
-/// Returns the states, or else warns: other brokers have no admin API. Fails if the nodes do not know the states now.
-async fn known_states(target: &Target, topic: &str) -> anyhow::Result<Option<States>> {
-    const UNKNOWN: &str = "cannot tell which dead letters are redriven";
-    match states(target, topic).await {
-        Ok(states) => Ok(Some(states)),
-        Err(error) if grpc::is_unavailable(&error) => Err(error.context(UNKNOWN)),
-        Err(error) => {
-            output::warn(&format!("{UNKNOWN}: {error:#}"));
-            Ok(None)
-        }
-    }
+/// Ends a command that has printed dead letters. Fails if it has printed them without their states.
+fn report(states: anyhow::Result<States>) -> anyhow::Result<ExitCode> {
+    let why = |error| format!("cannot tell which dead letters are redriven: {error:#}");
+    unknown::report(states.err().map(why))
 }
 
 pub(super) async fn run(
@@ -77,27 +73,19 @@ pub(super) async fn run(
             limit,
         } => {
             let reader = open_letters(&bootstrap, &topic).await?;
-            let states = if open {
-                Some(states(target, &topic).await?)
-            } else {
-                known_states(target, &topic).await?
+            let states = match states(target, &topic).await {
+                Err(error) if open => return Err(error),
+                states => states,
             };
-            list::run(
-                &reader,
-                states.as_ref(),
-                format,
-                (group.as_deref(), open),
-                limit,
-            )?;
+            let filter = (group.as_deref(), open);
+            list::run(&reader, states.as_ref().ok(), format, filter, limit)?;
+            return report(states);
         }
         DlqCommand::Show { topic, position } => {
             let reader = open_letters(&bootstrap, &topic).await?;
-            list::show(
-                &reader,
-                known_states(target, &topic).await?.as_ref(),
-                format,
-                position,
-            )?;
+            let states = states(target, &topic).await;
+            list::show(&reader, states.as_ref().ok(), format, position)?;
+            return report(states);
         }
         DlqCommand::Redrive(args) => {
             let reader = open_letters(&bootstrap, &args.topic).await?;

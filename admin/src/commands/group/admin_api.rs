@@ -55,15 +55,15 @@ impl Progress {
     }
 }
 
-/// Returns the offsets of groups by id, or why they cannot be read. Returns none if there is no admin API, as with other brokers.
+/// Returns the offsets of groups by id, or why they cannot be read. Fails if share groups lack the admin API.
 pub(super) async fn offsets<'a>(
     target: &Target,
     cluster_id: &str,
     groups: &[&'a Group],
-) -> BTreeMap<&'a str, Result<Offsets, String>> {
+) -> Result<BTreeMap<&'a str, Result<Offsets, String>>, String> {
     let mut all = BTreeMap::new();
-    let Some(mut client) = try_connect(target, cluster_id, groups).await else {
-        return all;
+    let Some(mut client) = try_connect(target, cluster_id, groups).await? else {
+        return Ok(all);
     };
     let mut retry = unknown::retry();
     for group in groups {
@@ -82,28 +82,26 @@ pub(super) async fn offsets<'a>(
         };
         all.insert(group.id.as_str(), offsets.map_err(why));
     }
-    all
+    Ok(all)
 }
 
-/// Connects to the admin API if there are groups to read. Warns of a failure only for share groups, which have no lag without that API.
+/// Connects to the admin API if there are groups to read. Only share groups need it for their lag; other brokers have none.
 async fn try_connect(
     target: &Target,
     cluster_id: &str,
     groups: &[&Group],
-) -> Option<GroupServiceClient<Channel>> {
+) -> Result<Option<GroupServiceClient<Channel>>, String> {
     if groups.is_empty() {
-        return None;
+        return Ok(None);
     }
     let connecting = Box::pin(connect(target, cluster_id));
     if !groups.iter().any(|group| group.is_share_group()) {
-        return timeout(OPTIONAL_TIMEOUT, connecting).await.ok()?.ok();
+        let connected = timeout(OPTIONAL_TIMEOUT, connecting).await;
+        return Ok(connected.ok().and_then(Result::ok));
     }
-    let warn = |error: &anyhow::Error| {
-        output::warn(&format!(
-            "the lag of share groups needs the admin API of ChronosDB: {error:#}"
-        ));
-    };
-    connecting.await.inspect_err(warn).ok()
+    let why =
+        |error| format!("the lag of share groups needs the admin API of ChronosDB: {error:#}");
+    connecting.await.map(Some).map_err(why)
 }
 
 /// Returns the offsets of a group. Asks again while a coordinator or a leader is not ready.
@@ -142,16 +140,12 @@ pub(super) async fn connect(
     let admin = target.admin().await?;
     let channel = grpc::connect(&admin, Some(TIMEOUT)).await?;
     let mut client = ClusterServiceClient::new(channel.clone());
-    match client.get_cluster(pb::GetClusterRequest {}).await {
-        Ok(answer) => ensure!(
+    // A user who may describe a group need not be allowed to describe the cluster.
+    if let Ok(answer) = client.get_cluster(pb::GetClusterRequest {}).await {
+        ensure!(
             answer.get_ref().cluster_id == cluster_id,
             "{admin} belongs to another cluster: give the right address with --admin"
-        ),
-        Err(status) if status.code() == tonic::Code::Unauthenticated => {
-            return Err(grpc::to_error(status));
-        }
-        // A user who may describe a group need not be allowed to describe the cluster.
-        Err(_) => {}
+        );
     }
     Ok(GroupServiceClient::new(channel).max_decoding_message_size(usize::MAX))
 }

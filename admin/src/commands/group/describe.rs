@@ -133,7 +133,8 @@ pub(super) async fn run(
     let mut states = Vec::new();
     let mut members = Vec::new();
     let mut offsets = Vec::new();
-    let mut lacking = Vec::new();
+    let mut lacking = Vec::from_iter(counted.as_ref().err().cloned());
+    let counted = counted.unwrap_or_default();
     for group in &groups {
         let id = &group.id;
         if group.is_share_group() && setup::is_paused(cluster, id).await? {

@@ -45,6 +45,8 @@ pub(super) async fn run(
     let shares = admin_api::offsets(target, cluster.id(), &shares).await;
     let mut rows = Vec::new();
     let mut lacking = Vec::from_iter(listing.incomplete);
+    lacking.extend(shares.as_ref().err().cloned());
+    let shares = shares.unwrap_or_default();
     for group in &groups {
         let mut total = Total::default();
         for (place, offset) in committed.get(&group.id).into_iter().flatten() {

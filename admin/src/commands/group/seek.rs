@@ -76,11 +76,10 @@ pub(super) async fn run(
     let mut rows = plan(cluster, goal, &places, &committed).await?;
     let shares: Vec<_> = group.iter().filter(|_| is_share).collect();
     let shares = admin_api::offsets(target, cluster.id(), &shares).await;
-    for progress in shares.values() {
-        match progress {
-            Ok(progress) => note_side_effects(progress, &mut rows),
-            Err(why) => output::warn(&output::escape::line(why)),
-        }
+    match shares.and_then(|mut shares| shares.remove(args.group.as_str()).transpose()) {
+        Ok(Some(progress)) => note_side_effects(&progress, &mut rows),
+        Ok(None) => {}
+        Err(why) => output::warn(&output::escape::line(&why)),
     }
     if !args.dry_run {
         apply(cluster, &args.group, is_share, &mut rows).await?;

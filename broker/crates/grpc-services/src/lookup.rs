@@ -7,7 +7,7 @@ use data_plane::Broker;
 use partition::{Partition, Slot};
 use tonic::{Code, Status};
 
-use super::errors::{self, invalid, not_leader, status, topic_not_found};
+use super::errors::{invalid, not_leader, status, topic_not_found};
 
 /// Returns a partition of a topic.
 pub(super) fn partition(
@@ -129,8 +129,7 @@ pub(super) fn partitions(
                 Err(status(Code::Unavailable, "PARTITION_OFFLINE", why))
             }
             None if (0..count).contains(&index) => {
-                let why = format!("{topic}-{index} is being opened");
-                Err(errors::unavailable("PARTITION_OFFLINE", why))
+                Err(not_leader(format!("{topic}-{index} is being opened")))
             }
             None => {
                 let why = format!("topic '{topic}' has no partition {index}");

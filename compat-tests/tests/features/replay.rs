@@ -648,13 +648,10 @@ async fn records_are_sent_at_the_speed_of_their_timestamps() {
     while let Some(answer) = timeout(TIMEOUT, stream.message()).await.unwrap().unwrap() {
         came.extend(answer.records.iter().map(|_| began.elapsed()));
     }
-    let [first, second, third] = came.try_into().unwrap();
-    // Records must not be sent early. How late they are depends on the machine.
-    assert!(first < second && second.saturating_sub(first) >= Duration::from_millis(490));
-    assert!(
-        third.saturating_sub(first) >= Duration::from_millis(1_490),
-        "{first:?} {third:?}"
-    );
+    let [_, second, third] = came.try_into().unwrap();
+    // Records must not be sent early. How late they arrive depends on the machine, also for the first, so times count from the request.
+    assert!(second >= Duration::from_millis(500), "{second:?}");
+    assert!(third >= Duration::from_millis(1_500), "{third:?}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -290,7 +290,13 @@ def test_a_restart_for_a_damaged_index_waits_for_running_jobs(scratch: Path) -> 
     with new_cluster(scratch, "unseen") as cluster:
         victim = cluster.node(1)
         create_topic(cluster.bootstrap, "jobs")
-        offer_leadership(cluster, victim)
+
+        def lead() -> None:
+            """Only a leader writes the keys at once, and a busy node is not chosen at once."""
+            offer_leadership(cluster, victim)
+            wait_until("the victim leads", lambda: cluster.leader("jobs") is victim, WAIT_S)
+
+        lead()
         sender = producer(cluster.bootstrap)
         sender.produce("jobs", "running")
         sender.produce("jobs", "held", headers={"chronos-deliver-after": "24h", "chronos-schedule-key": "key"})
@@ -299,10 +305,12 @@ def test_a_restart_for_a_damaged_index_waits_for_running_jobs(scratch: Path) -> 
         assert victim.stop(WAIT_S) == 0
         victim.start()
         cluster.in_sync()
-        offer_leadership(cluster, victim)
+        lead()
         worker = Worker(cluster, "jobs").configure(auto_offset_reset="earliest").join()
         assert worker.take() == {0: 1}
-        for table in victim.data.glob("1/index/keys/*.sst"):
+        tables = list(victim.data.glob("1/index/keys/*.sst"))
+        assert tables
+        for table in tables:
             flip(table, 0)
         assert victim.ctl("schedule", "list", "-t", "jobs", "--recurring").returncode
         wait_until("the node begins to stop", lambda: victim.log_since(0, RESTARTS), WAIT_S)

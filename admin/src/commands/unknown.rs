@@ -3,8 +3,10 @@
 
 use std::{process::ExitCode, time::Duration};
 
+use admin_client::grpc;
 use anyhow::ensure;
 use common::Retry;
+use tonic::Status;
 
 /// How long a command waits for new leaders and coordinators. An election takes about a second.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -13,6 +15,20 @@ const ASK_EVERY: Duration = Duration::from_millis(100);
 /// Begins the wait of a command.
 pub(super) fn retry() -> Retry {
     Retry::every(ASK_EVERY).within(TIMEOUT)
+}
+
+/// Repeats a call while it is refused for a partition without a leader, which may be elected in a moment.
+pub(super) async fn until_led<T>(
+    mut call: impl AsyncFnMut() -> Result<T, Status>,
+) -> Result<T, Status> {
+    let is_offline = |status: &Status| grpc::reason(status).as_deref() == Some("PARTITION_OFFLINE");
+    let mut retry = retry();
+    loop {
+        match call().await {
+            Err(status) if is_offline(&status) && retry.pause().await => {}
+            result => return result,
+        }
+    }
 }
 
 /// Ends a command that has printed what it knows. Fails with a sentence for each part that it does not know.

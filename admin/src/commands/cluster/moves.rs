@@ -7,6 +7,7 @@ use proto::admin::v1::{self as pb, plan_moves_request::Operation};
 use serde::Serialize;
 
 use super::client::Client;
+use crate::commands::unknown;
 
 #[derive(Serialize)]
 struct MovingRow {
@@ -80,7 +81,7 @@ pub(super) async fn plan(
     let request = pb::PlanMovesRequest {
         operation: Some(operation),
     };
-    let response = client.plan_moves(request).await;
+    let response = unknown::until_led(async || client.plan_moves(request.clone()).await).await;
     Ok(response.map_err(grpc::to_error)?.into_inner())
 }
 

@@ -13,6 +13,7 @@ use super::{
     moves::{self, announce, dry_run, ids},
     progress::follow,
 };
+use crate::commands::unknown;
 
 /// The number of replicas that `replicate` gives a topic if there are enough nodes.
 const REPLICAS: usize = 3;
@@ -282,12 +283,12 @@ pub(super) async fn remove(
         return Ok(());
     }
     announce(format, &moves::plan(client, operation).await?)?;
-    let response = client.remove_node(request).await;
+    let response = unknown::until_led(async || client.remove_node(request).await).await;
     let mut response = response.map_err(grpc::to_error)?.into_inner();
     // After a start, the node is not drained any more, and can get new replicas.
     while wait && !response.reassignments.is_empty() {
         follow(client, format, &response.reassignments, true).await?;
-        let again = client.remove_node(request).await;
+        let again = unknown::until_led(async || client.remove_node(request).await).await;
         response = again.map_err(grpc::to_error)?.into_inner();
     }
     let (moving, removed) = (response.reassignments.len(), response.removed);

@@ -1,6 +1,7 @@
 """Runs the cases of `cases.py` with a client: python_clients.py confluent-kafka|kafka-python|aiokafka|kcat."""
 
 import asyncio
+import contextlib
 import logging
 import ssl
 import subprocess
@@ -158,14 +159,17 @@ async def with_aiokafka(case: Case, consumed: Consumed) -> None:
             await producer.send_and_wait(case.topic, record[0], headers=record[1])
 
     consumer = aiokafka.AIOKafkaConsumer(case.topic, group_id=case.topic, auto_offset_reset="earliest", enable_auto_commit=False, **settings)
-    async with consumer:
-        produced = asyncio.create_task(produce())
-        while consumed.is_waiting():
-            for records in (await consumer.getmany(timeout_ms=200)).values():
-                for record in records:
-                    consumed.add(record.value, record.offset)
-        await produced
-        await consumer.commit()
+    await consumer.start()
+    produced = asyncio.create_task(produce())
+    while consumed.is_waiting():
+        for records in (await consumer.getmany(timeout_ms=200)).values():
+            for record in records:
+                consumed.add(record.value, record.offset)
+    await produced
+    await consumer.commit()
+    # aiokafka raises the cancellation of its own task if a fetch is pausing after an error, as after the end of a session.
+    with contextlib.suppress(asyncio.CancelledError):
+        await consumer.stop()
     await producer.stop()
 
 

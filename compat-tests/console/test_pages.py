@@ -74,7 +74,7 @@ def test_a_record_is_held_moved_and_cancelled(cluster: Cluster, browser: Browser
         assert confirm(page) == "Cancelled 1 record."
         expect(page.locator("#state")).to_contain_text("Not held")
         page.goto(f"produce?topic={name}")
-        confirm(page, value="later", at=due + 1)
+        confirm(page, value="later", at=max(due + 1, now_ms() + 10_000))
         expect(page.locator("#state")).to_contain_text("Delivered")
     assert [message.value() for message in records(cluster, name)] == [b"later"] and not due_times(cluster, name)
 

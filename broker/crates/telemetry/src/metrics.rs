@@ -3,7 +3,7 @@
 //! Labels are bounded: APIs, error names, at most [`TOPICS_MAX`] topics, 500 pairs of group and topic, and 1,000 replay jobs; never a
 //! partition, key, client or message id.
 
-use std::{collections::HashSet, sync::Arc, time::Duration};
+use std::{collections::HashSet, time::Duration};
 
 use kafka_compat::{
     api_table::APIS,
@@ -19,17 +19,17 @@ use crate::{
     Census, IndexStats,
     backup_metrics::BackupMetrics,
     compaction_metrics::CompactionMetrics,
-    dedup_metrics::{Checks, DedupMetrics, TopicChecks},
+    dedup_metrics::DedupMetrics,
     forward_metrics::{ForwardFacts, ForwardMetrics},
     group_metrics::GroupMetrics,
     node_metrics::{NodeFacts, NodeMetrics},
     process::Usage,
-    rates::{RateMeter, Rates},
     register::{Described, Register, doubling},
     rpc_metrics::RpcMetrics,
     schedule_metrics::ScheduleMetrics,
     security_metrics::SecurityMetrics,
     share_metrics::ShareMetrics,
+    topic_metrics::{TopicMetrics, TopicSeries},
 };
 
 /// The largest number of topics with their own label. All others share the label `_other`.
@@ -41,125 +41,6 @@ pub(super) const OTHER: &str = "_other";
 struct ApiMetrics {
     seconds: Histogram,
     succeeded: IntCounter,
-}
-
-/// The counters of one topic, or of all topics that share a label.
-#[derive(Clone, Debug)]
-pub struct TopicMetrics {
-    records: IntCounter,
-    bytes_in: IntCounter,
-    bytes_out: IntCounter,
-    refused: IntCounter,
-    accepted: IntCounter,
-    delivered: IntCounter,
-    cancelled: IntCounter,
-    rescheduled: IntCounter,
-    /// Few topics drop records, so these two get their series with the first drop.
-    expired: IntCounterVec,
-    missed: IntCounterVec,
-    unfound_cancels: IntCounterVec,
-    ended_upserts: IntCounterVec,
-    label: Arc<str>,
-    carried: IntCounter,
-    carried_bytes: IntCounter,
-    fire_failed: IntCounter,
-    lateness: Histogram,
-    checks: TopicChecks,
-    /// Unlike the counters, this belongs to one partition.
-    recent: Arc<Mutex<RateMeter>>,
-}
-
-impl TopicMetrics {
-    /// Counts a produced batch.
-    pub fn produced(&self, records: i32, bytes: usize, held: u64) {
-        let records = u64::try_from(records).unwrap_or(0);
-        self.records.inc_by(records);
-        self.bytes_in.inc_by(bytes as u64);
-        self.accepted.inc_by(held);
-        let mut recent = self.recent.lock();
-        let amounts = recent.current();
-        amounts.produced_records += records;
-        amounts.produced_bytes += bytes as u64;
-    }
-
-    /// Returns the rates of the partition in the last five to ten seconds.
-    pub fn rates(&self) -> Rates {
-        self.recent.lock().rates()
-    }
-
-    /// Counts the message ids of a batch, of which some were duplicates and some expired.
-    pub fn deduplicated(&self, ids: usize, duplicates: usize, expired: u64) {
-        self.checks.count(ids, duplicates, expired);
-    }
-
-    /// Returns the counters of message ids.
-    pub fn checks(&self) -> Checks {
-        self.checks.values()
-    }
-
-    /// Counts a refused batch.
-    pub fn refused(&self) {
-        self.refused.inc();
-    }
-
-    /// Counts the bytes of records that were sent to a consumer.
-    pub fn fetched(&self, bytes: usize) {
-        self.bytes_out.inc_by(bytes as u64);
-        self.recent.lock().current().consumed_bytes += bytes as u64;
-    }
-
-    /// Counts delivered records, each with the milliseconds between its due time and its delivery.
-    pub fn fired(&self, lateness_ms: impl Iterator<Item = i64>) {
-        let mut count = 0;
-        for late in lateness_ms {
-            count += 1;
-            let late = u64::try_from(late).unwrap_or(0);
-            self.lateness
-                .observe(Duration::from_millis(late).as_secs_f64());
-        }
-        self.delivered.inc_by(count);
-        self.recent.lock().current().delivered_records += count;
-    }
-
-    /// Counts cancelled records.
-    pub fn cancelled(&self, records: usize) {
-        self.cancelled.inc_by(records as u64);
-    }
-
-    /// Counts records that have missed their deadlines, and occurrences that are never delivered.
-    pub fn dropped(&self, expired: u64, missed: u64) {
-        self.add(&self.expired, expired);
-        self.add(&self.missed, missed);
-    }
-
-    /// Counts cancels that have found nothing, and upserts of schedules that have ended.
-    pub fn without_effect(&self, cancels: u64, upserts: u64) {
-        self.add(&self.unfound_cancels, cancels);
-        self.add(&self.ended_upserts, upserts);
-    }
-
-    /// Adds to a counter whose series begins with its first event.
-    fn add(&self, counters: &IntCounterVec, count: u64) {
-        if count > 0 {
-            counters.with_label_values(&[&*self.label]).inc_by(count);
-        }
-    }
-
-    /// Counts rescheduled records.
-    pub fn rescheduled(&self, records: usize) {
-        self.rescheduled.inc_by(records as u64);
-    }
-
-    /// Counts held records that were copied forward, and their bytes.
-    pub fn carried(&self, records: usize, bytes: u64) {
-        self.carried.inc_by(records as u64);
-        self.carried_bytes.inc_by(bytes);
-    }
-
-    /// Counts a held record that could not be delivered.
-    pub fn fire_failed(&self) {
-        self.fire_failed.inc();
-    }
 }
 
 /// The state of a partition that this node leads, at a scrape.
@@ -197,8 +78,7 @@ pub struct Metrics {
     requests: IntCounterVec,
     bytes_in: IntCounter,
     bytes_out: IntCounter,
-    records: IntCounterVec,
-    topic_bytes: IntCounterVec,
+    topic_series: TopicSeries,
     connections: IntGauge,
     fsync_seconds: Histogram,
     journal_bytes: IntCounter,
@@ -211,7 +91,6 @@ pub struct Metrics {
     groups: GroupMetrics,
     dedup: DedupMetrics,
     scrubs: IntCounter,
-    refused: IntCounterVec,
     schedule: ScheduleMetrics,
     cpu_seconds: prometheus::Counter,
     resident_bytes: IntGauge,
@@ -234,7 +113,6 @@ impl Metrics {
     }
 
     /// Registers all metrics. Fails only because of a bug, if a name is used twice.
-    #[expect(clippy::too_many_lines, reason = "it lists the metrics")]
     pub fn new() -> Result<Self, prometheus::Error> {
         let registry = Registry::new();
         let r = Register::new(&registry);
@@ -278,16 +156,7 @@ impl Metrics {
             bytes_in: request_bytes.with_label_values(&["in"]),
             bytes_out: request_bytes.with_label_values(&["out"]),
             requests,
-            records: r.counters(
-                "chronos_topic_records_total",
-                "Produced records.",
-                &["topic"],
-            )?,
-            topic_bytes: r.counters(
-                "chronos_topic_bytes_total",
-                "Bytes of produced (in) and fetched (out) batches.",
-                &["topic", "direction"],
-            )?,
+            topic_series: TopicSeries::new(&r)?,
             connections: r.gauge("chronos_connections", "Open connections of Kafka clients.")?,
             journal_bytes: r.counter(
                 "chronos_journal_bytes_total",
@@ -299,11 +168,6 @@ impl Metrics {
                 seconds.clone(),
             )?,
             log_bytes: r.gauge("chronos_log_size_bytes", "Size of all segments.")?,
-            refused: r.counters(
-                "chronos_topic_batches_refused_total",
-                "Batches that were refused because of their records.",
-                &["topic"],
-            )?,
             damaged: r.gauge(
                 "chronos_log_damaged_places",
                 "Damaged places that a search found in segments.",
@@ -316,7 +180,8 @@ impl Metrics {
                 "chronos_cluster_replica_repairs_total",
                 "Damaged replicas that this node has begun to copy again.",
             )?,
-            compaction: CompactionMetrics::new(&r)?, shares: ShareMetrics::new(&r)?,
+            compaction: CompactionMetrics::new(&r)?,
+            shares: ShareMetrics::new(&r)?,
             groups: GroupMetrics::new(&r)?,
             dedup: DedupMetrics::new(&r)?,
             scrubs: r.counter(
@@ -337,7 +202,7 @@ impl Metrics {
             backup: BackupMetrics::new(&r)?,
             problems: r.gauges("chronos_health_problems", "Problems of the whole cluster that chronosctl cluster health reports, as this node sees them. The numbers can be one scrape and 30 s old.", &["reason"])?,
             rpc: RpcMetrics::new(&r)?,
-security: SecurityMetrics::new(&r)?,
+            security: SecurityMetrics::new(&r)?,
             described: Vec::new(),
             registry: Registry::new(),
         };
@@ -373,35 +238,14 @@ security: SecurityMetrics::new(&r)?,
 
     /// Returns the counters of a topic. A partition looks them up once and keeps them.
     pub fn topic(&self, topic: &str) -> TopicMetrics {
-        let topic = self.label(topic);
-        let labels = &[topic.as_str()];
-        TopicMetrics {
-            records: self.records.with_label_values(labels),
-            bytes_in: self.topic_bytes.with_label_values(&[&topic, "in"]),
-            bytes_out: self.topic_bytes.with_label_values(&[&topic, "out"]),
-            refused: self.refused.with_label_values(labels),
-            accepted: self.schedule.accepted.with_label_values(labels),
-            delivered: self.schedule.delivered.with_label_values(labels),
-            cancelled: self.schedule.cancelled.with_label_values(labels),
-            rescheduled: self.schedule.rescheduled.with_label_values(labels),
-            expired: self.schedule.expired.clone(),
-            missed: self.schedule.missed.clone(),
-            unfound_cancels: self.schedule.unfound_cancels.clone(),
-            ended_upserts: self.schedule.ended_upserts.clone(),
-            label: topic.as_str().into(),
-            carried: self.schedule.carried.with_label_values(labels),
-            carried_bytes: self.schedule.carried_bytes.with_label_values(labels),
-            fire_failed: self.schedule.fire_failed.with_label_values(labels),
-            lateness: self.schedule.lateness.clone(),
-            checks: self.dedup.of_topic(&topic),
-            recent: Arc::new(Mutex::new(RateMeter::new())),
-        }
+        let label = self.label(topic);
+        self.topic_series
+            .of_topic(&label, &self.schedule, &self.dedup)
     }
 
     /// Counts the bytes that a consumer has read from a follower.
     pub fn fetched_from_follower(&self, topic: &str, bytes: usize) {
-        let topic = self.label(topic);
-        let sent = self.topic_bytes.with_label_values(&[topic.as_str(), "out"]);
+        let sent = self.topic_series.bytes_out(&self.label(topic));
         sent.inc_by(bytes as u64);
     }
 
@@ -470,13 +314,7 @@ security: SecurityMetrics::new(&r)?,
     /// Removes the counters of a deleted topic, so that another topic can have its label.
     pub fn forget_topic(&self, topic: &str) {
         if self.topics.lock().remove(topic) {
-            for metrics in [&self.records, &self.refused] {
-                // An error means that the topic has no such series.
-                let _ = metrics.remove_label_values(&[topic]);
-            }
-            for direction in ["in", "out"] {
-                let _ = self.topic_bytes.remove_label_values(&[topic, direction]);
-            }
+            self.topic_series.forget_topic(topic);
             self.schedule.forget_topic(topic);
             self.dedup.forget_topic(topic);
         }

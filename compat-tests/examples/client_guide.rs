@@ -1,12 +1,11 @@
-//! The program of docs/clients/rust.md, which a test holds it against.
-#![expect(
-    clippy::print_stdout,
-    clippy::expect_used,
-    reason = "a short program for people"
-)]
+//! The program of docs/clients/rust.md. A test checks that the page has the same code.
+#![expect(clippy::print_stdout, reason = "a short program for people")]
 #![expect(clippy::disallowed_methods, reason = "it reads the clock")]
 
-use std::time::{Duration, SystemTime};
+use std::{
+    error::Error,
+    time::{Duration, SystemTime},
+};
 
 use rdkafka::{
     ClientConfig, Message, Offset, TopicPartitionList,
@@ -17,65 +16,74 @@ use rdkafka::{
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Sends a record and returns its offset.
-async fn send(
-    producer: &FutureProducer,
-    topic: &str,
-    value: &str,
-    header: &str,
-    text: &str,
-) -> i64 {
-    let headers = OwnedHeaders::new().insert(Header {
-        key: header,
-        value: Some(text),
-    });
-    let record = FutureRecord::<(), _>::to(topic)
-        .partition(0)
-        .payload(value)
-        .headers(headers);
-    producer
-        .send(record, TIMEOUT)
-        .await
-        .expect("it is acknowledged")
-        .offset
-}
-
 #[tokio::main]
-async fn main() {
+async fn main() -> Result<(), Box<dyn Error>> {
     let mut args = std::env::args().skip(1);
-    let (servers, topic) = (args.next().expect("servers"), args.next().expect("topic"));
+    let (servers, topic) = args
+        .next()
+        .zip(args.next())
+        .ok_or("give an address and a topic")?;
     let mut config = ClientConfig::new();
     config.set("bootstrap.servers", &servers).set("acks", "all");
-    let producer: FutureProducer = config.create().expect("a producer");
-    let held = send(
-        &producer,
-        &topic,
-        "remind me",
-        "chronos-deliver-after",
-        "1h",
+    let producer: FutureProducer = config.create()?;
+    let started = i64::try_from(
+        SystemTime::now()
+            .duration_since(SystemTime::UNIX_EPOCH)?
+            .as_millis(),
+    )?;
+    // Sends a record and waits for its ack.
+    let send = async |key: &str, value: &str, pairs: &[(&str, &str)]| {
+        let mut headers = OwnedHeaders::new();
+        for &(name, text) in pairs {
+            headers = headers.insert(Header {
+                key: name,
+                value: Some(text),
+            });
+        }
+        let record = FutureRecord::to(&topic)
+            .key(key)
+            .payload(value)
+            .headers(headers);
+        producer
+            .send(record, TIMEOUT)
+            .await
+            .map_err(|(error, _)| error)
+    };
+    let (ann, bob) = (
+        ("chronos-schedule-key", "ann"),
+        ("chronos-schedule-key", "bob"),
+    );
+    send(
+        "ann",
+        "dentist at 9",
+        &[ann, ("chronos-deliver-after", "1h")],
     )
-    .await;
-    println!("held under {held}");
-    send(&producer, &topic, "", "chronos-cancel", &held.to_string()).await;
-    println!("cancelled");
-    let started = SystemTime::now()
-        .duration_since(SystemTime::UNIX_EPOCH)
-        .expect("a clock")
-        .as_millis();
-    let first = send(&producer, &topic, "paid", "chronos-message-id", "order-7").await;
-    let again = send(&producer, &topic, "paid", "chronos-message-id", "order-7").await;
-    println!("first at {first}, again at {again}");
+    .await?;
+    send("bob", "meeting", &[bob, ("chronos-deliver-after", "1h")]).await?;
+    send("bob", "", &[bob, ("chronos-cancel", "key")]).await?;
+    send("ann", "booked", &[("chronos-message-id", "booking-7")]).await?;
+    send("ann", "booked", &[("chronos-message-id", "booking-7")]).await?;
+    send(
+        "ann",
+        "dentist at 10",
+        &[ann, ("chronos-deliver-after", "1s")],
+    )
+    .await?;
+    let consumer: BaseConsumer = config.set("group.id", "unused").create()?;
+    let metadata = consumer.fetch_metadata(Some(&topic), TIMEOUT)?;
     let mut from = TopicPartitionList::new();
-    let time = Offset::Offset(i64::try_from(started).expect("milliseconds"));
-    from.add_partition_offset(&topic, 0, time).expect("a place");
-    config
-        .set("group.id", "unused")
-        .set("enable.partition.eof", "true");
-    let consumer: BaseConsumer = config.create().expect("a consumer");
-    let from = consumer.offsets_for_times(from, TIMEOUT).expect("offsets");
-    consumer.assign(&from).expect("an assignment");
-    while let Some(Ok(record)) = consumer.poll(TIMEOUT) {
-        let value = String::from_utf8_lossy(record.payload().unwrap_or_default());
-        println!("{} {value}", record.offset());
+    for partition in metadata.topics().first().ok_or("no topic")?.partitions() {
+        from.add_partition_offset(&topic, partition.id(), Offset::Offset(started))?;
     }
+    consumer.assign(&consumer.offsets_for_times(from, TIMEOUT)?)?;
+    for record in &consumer {
+        let record = record?;
+        let key = str::from_utf8(record.key().unwrap_or_default())?;
+        let value = str::from_utf8(record.payload().unwrap_or_default())?;
+        println!("{key}: {value}");
+        if value.starts_with("dentist") {
+            break;
+        }
+    }
+    Ok(())
 }

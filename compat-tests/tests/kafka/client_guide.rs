@@ -10,7 +10,6 @@ use std::{
 };
 
 use compat_tests::{
-    client,
     cluster::{Broker, binary, build_folder},
     tool,
 };
@@ -60,30 +59,24 @@ fn without_layout(code: &str) -> String {
     words.replace(",}", "}")
 }
 
-/// Runs a program with the node's address and a topic. Its output must be the one in the guide.
-async fn prints_what_the_guide_says(make: impl FnOnce(&Path) -> Command) {
-    let broker = Broker::start(&[]).unwrap();
-    client::create_topic(&broker.kafka, "guide", &[])
-        .await
-        .unwrap();
+/// Runs a program on a topic with six partitions. It must print the guide's output, and leave no record held.
+fn prints_what_the_guide_says(make: impl FnOnce(&Path) -> Command) {
+    let broker = Broker::start(&["num.partitions=6"]).unwrap();
+    let chronosctl = |words: &[&str]| {
+        let mut command = Command::new(built("chronosctl"));
+        command.args(["-b", &broker.kafka, "--admin", &broker.grpc]);
+        tool::run(command.args(words)).unwrap()
+    };
+    chronosctl(&["topic", "create", "guide"]);
     let mut command = make(broker.scratch());
-    let path = binary().unwrap();
-    let path = format!(
-        "{}:{}",
-        path.parent().unwrap().display(),
-        std::env::var("PATH").unwrap_or_default()
-    );
-    command
-        .args([&broker.kafka, "guide"])
-        .env("PATH", path)
-        .env("CHRONOS_ADMIN", &broker.grpc)
-        .env("CHRONOS_BOOTSTRAP", &broker.kafka);
-    let said = tool::run(&mut command).unwrap();
+    let said = tool::run(command.args([&broker.kafka, "guide"])).unwrap();
     assert_eq!(said, blocks("README.md", "text"), "{}", broker.log());
+    let held = chronosctl(&["-o", "json", "schedule", "list", "-t", "guide"]);
+    assert_eq!(held, "", "the cancel or the replacement has missed");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn python() {
+#[test]
+fn python() {
     let Some(python) = tool::or_skip(tool::python()) else {
         return;
     };
@@ -93,13 +86,12 @@ async fn python() {
         let mut command = Command::new(python);
         command.arg(program);
         command
-    })
-    .await;
+    });
 }
 
 // pytest: slow
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn node() {
+#[test]
+fn node() {
     let Some(modules) = tool::or_skip(tool::clients("node/node_modules")) else {
         return;
     };
@@ -112,13 +104,12 @@ async fn node() {
             .env("NODE_PATH", modules)
             .env("KAFKAJS_NO_PARTITIONER_WARNING", "1");
         command
-    })
-    .await;
+    });
 }
 
 // pytest: slow
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn java() {
+#[test]
+fn java() {
     let Some(jars) = tool::or_skip(tool::clients("java/deps")) else {
         return;
     };
@@ -132,13 +123,12 @@ async fn java() {
             .arg(format!("{}/*", jars.display()))
             .arg(program);
         command
-    })
-    .await;
+    });
 }
 
 // pytest: slow
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn go() {
+#[test]
+fn go() {
     if tool::or_skip(tool::clients("go/suite")).is_none() {
         return;
     }
@@ -160,12 +150,11 @@ async fn go() {
             .env("PATH", format!("{path}:/usr/local/go/bin"));
         tool::run(&mut build).unwrap();
         Command::new(program)
-    })
-    .await;
+    });
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn kcat() {
+#[test]
+fn kcat() {
     if !tool::is_there("kcat") {
         tool::skip("there is no kcat");
         return;
@@ -176,13 +165,12 @@ async fn kcat() {
         let mut command = Command::new("bash");
         command.arg("-eu").arg(program);
         command
-    })
-    .await;
+    });
 }
 
 /// The program on the page must equal the example that cargo builds.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn rust() {
+#[test]
+fn rust() {
     let example = Path::new(env!("CARGO_MANIFEST_DIR")).join("examples/client_guide.rs");
     let example = fs::read_to_string(example).unwrap();
     let (_, program) = example.split_once("\n\n").unwrap();
@@ -191,12 +179,12 @@ async fn rust() {
         without_layout(&blocks("rust.md", "rust"))
     );
     let built = build_folder().unwrap().join("examples/client_guide");
-    prints_what_the_guide_says(|_| Command::new(built)).await;
+    prints_what_the_guide_says(|_| Command::new(built));
 }
 
 /// Builds the program with the librdkafka of the Rust client's crate, and with the libraries that it needs.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn c() {
+#[test]
+fn c() {
     let build = build_folder().unwrap().join("build");
     let made = |package: &str, file: &str| {
         let folders = fs::read_dir(build.join(package)).unwrap().flatten();
@@ -229,8 +217,7 @@ async fn c() {
             .args(["-lssl", "-lcrypto", "-lpthread", "-lm", "-ldl", "-lz"]);
         tool::run(&mut compile).unwrap();
         Command::new(program)
-    })
-    .await;
+    });
 }
 
 #[test]

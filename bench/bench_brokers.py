@@ -20,6 +20,8 @@ from harness.wire.batch import Record, batch  # noqa: E402 (the path comes first
 
 KAFKA_PEER = ROOT / "compat-tests/peers/kafka-peer"
 START_SECONDS = 120
+# The settings of a topic whose producers choose the partitions of their schedule keys themselves.
+CHOSEN_PARTITIONS = ("chronos.schedule.partitioner=any", "chronos.schedule.partition.check=false")
 
 
 def free_port():

@@ -148,10 +148,10 @@ Results = Iterator[tuple[Forwarder, tuple[float, float]]]
 FORWARDERS: list[Forwarder] = [Forward, *([EarlierWorker] if os.environ.get("BEFORE_BIN") else []), AtLeastOnce, Mirror]
 
 
-def create_topic(node: Chronos, kafka: Kafka, topic: str) -> str:
-    """Creates a topic on both sides, and returns its name."""
-    for broker in (node, kafka):
-        broker.create(topic, int(PARTITIONS))
+def create_topic(node: Chronos, kafka: Kafka, topic: str, *settings: str) -> str:
+    """Creates a topic on both sides, and returns its name. Only the node's topic gets the settings."""
+    node.create(topic, int(PARTITIONS), *settings)
+    kafka.create(topic, int(PARTITIONS))
     return topic
 
 

@@ -13,7 +13,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 
 from aiokafka.record.util import calc_crc32c
-from bench_brokers import Chronos, Failed
+from bench_brokers import CHOSEN_PARTITIONS, Chronos, Failed
 from bench_counters import Reads, check_count, disk_bytes, metric, peak_rss_bytes
 from bench_machine import say
 from bench_random_due import PARTITIONS, PENDING, TOPIC, distant_due_times, now_ms
@@ -78,7 +78,7 @@ def run(folder: str) -> None:
     per_partition = 10 * tenth
     total = per_partition * PARTITIONS
     with Chronos(folder, []) as node:
-        node.create(TOPIC, PARTITIONS, "chronos.key.is.schedule.key=true")
+        node.create(TOPIC, PARTITIONS, "chronos.key.is.schedule.key=true", *CHOSEN_PARTITIONS)
         cpu_us = []
         for end in range(tenth, per_partition + 1, tenth):
             cpu_us.append(measure(node, f"hold up to {end * PARTITIONS:,}", range(end - tenth, end), per_partition, end * PARTITIONS))

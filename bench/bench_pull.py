@@ -6,7 +6,7 @@ import signal
 import statistics
 import time
 
-from bench_brokers import Chronos, Kafka
+from bench_brokers import CHOSEN_PARTITIONS, Chronos, Kafka
 from bench_forward import ROUNDS, SCALE, Forward, Mirror, cpu_seconds, create_topic, end_offsets, wait_until
 from bench_machine import say
 from confluent_kafka import TopicPartition
@@ -63,7 +63,7 @@ def main() -> None:
     folder, results = pathlib.Path(os.environ.get("BENCH_DIR", "/tmp")), []
     with Chronos(folder / "bench-pull-node", []) as node, Kafka(folder / "bench-pull-kafka", []) as kafka:
         for kind in Pull, MirrorToNode:
-            with kind(node, kafka, topic := create_topic(node, kafka, kind.__name__)) as copier:
+            with kind(node, kafka, topic := create_topic(node, kafka, kind.__name__, *CHOSEN_PARTITIONS)) as copier:
                 # The first round warms both JVMs.
                 rounds = [backlog(node, kafka, topic, copier.pid) for _ in range(1 + ROUNDS)][1:]
                 results.append([*map(statistics.median, zip(*rounds, strict=True)), *cancels(node, kafka, topic)])

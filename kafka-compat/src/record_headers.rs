@@ -340,7 +340,7 @@ impl<'a> ChronosHeaders<'a> {
         })
     }
 
-    fn cancels_by_key(&self) -> bool {
+    pub(crate) fn cancels_by_key(&self) -> bool {
         (self.cancel.and_then(text)).is_some_and(|text| text.eq_ignore_ascii_case("key"))
     }
 

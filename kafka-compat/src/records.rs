@@ -18,12 +18,11 @@ use storage::batch::{
 pub use self::refusal::Refusal;
 use self::refusal::{CORRUPT_MESSAGE, RECORD_LIST_TOO_LARGE, UNSUPPORTED_COMPRESSION_TYPE};
 pub(crate) use self::refusal::{INVALID_RECORD, INVALID_TIMESTAMP, MESSAGE_TOO_LARGE};
-pub(crate) use self::schedule_rules::Misplaced;
-pub use self::schedule_rules::{CheckedKeys, HeldOverdue, ScheduleRules};
+pub use self::schedule_rules::{HeldOverdue, ScheduleRules};
 pub use self::stored::{
     Unreadable, cut, decode, first_record_at_or_after, latest_record, offsets, plain, plain_within,
 };
-pub use crate::split::{BatchReport, HeldBatch, Placement, Upsert};
+pub use crate::split::{BatchReport, Cancel, HeldBatch, Placement, Placements, Upsert};
 use crate::{
     compress::{self, Codec, PLAIN_BYTES_MAX},
     message_ids::{MessageId, MessageIdHash},
@@ -107,6 +106,8 @@ pub struct Checked {
     pub oldest: Option<i64>,
     /// The due times of the overdue records that are stored at once, outside transactions.
     pub overdue: Vec<DueTime>,
+    /// Where the records with schedule keys and message ids lie.
+    pub placements: Placements,
 }
 
 /// The message ids of a batch. Of all records with the same id, only the first is stored.
@@ -205,6 +206,7 @@ pub fn check_produce(records: Option<Bytes>, rules: &RecordRules) -> Result<Chec
             ids,
             oldest,
             overdue: Vec::new(),
+            placements: Placements::default(),
         });
     }
     let checked = with_commands(batch, &plain, &[], rules)?;
@@ -230,7 +232,7 @@ fn with_commands(
     left_out: &[i32],
     rules: &RecordRules,
 ) -> Result<Checked, Refusal> {
-    let (parts, mut ids, overdue) = split::split(&batch, plain, left_out, rules)?;
+    let (parts, mut ids, overdue, placements) = split::split(&batch, plain, left_out, rules)?;
     ids.produced = (!ids.found.is_empty()).then(|| (batch.clone(), plain.clone()));
     let (batch, held) = match parts {
         Parts::Unchanged => (recompress(batch, plain, rules)?, None),
@@ -252,6 +254,7 @@ fn with_commands(
         ids,
         oldest: None,
         overdue,
+        placements,
     })
 }
 

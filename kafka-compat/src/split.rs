@@ -2,6 +2,7 @@
 
 mod command;
 mod kept_headers;
+mod placements;
 mod refused;
 mod report;
 mod timing;
@@ -24,7 +25,8 @@ use self::{
     visible::VisibleRecords,
 };
 pub use self::{
-    report::{BatchReport, Placement},
+    placements::{Placement, Placements},
+    report::{BatchReport, Cancel},
     timing::Upsert,
 };
 use crate::{
@@ -72,13 +74,13 @@ pub(crate) enum Parts {
 }
 
 /// Splits a batch that may have ChronosDB headers. `plain` has its decompressed records. Those with the offset deltas
-/// `left_out`, in order, are duplicates and become no part. Also returns the due times of the overdue records.
+/// `left_out`, in order, are duplicates and become no part. Also returns the due times of the overdue records, and where the records lie.
 pub(crate) fn split(
     batch: &BatchView,
     plain: &[u8],
     left_out: &[i32],
     rules: &RecordRules,
-) -> Result<(Parts, MessageIds, Vec<DueTime>), Refusal> {
+) -> Result<(Parts, MessageIds, Vec<DueTime>, Placements), Refusal> {
     let header = batch.header;
     let mut split = Split {
         rules,
@@ -102,6 +104,7 @@ pub(crate) fn split(
         newest: IndexMap::new(),
         unstored: Vec::new(),
         overdue: Vec::new(),
+        placements: Placements::default(),
         rest: VisibleRecords::new(plain),
     };
     let mut left = plain;
@@ -119,6 +122,7 @@ pub(crate) fn split(
         copied_ids,
         newest,
         overdue,
+        placements,
         rest,
         ..
     } = split;
@@ -127,13 +131,14 @@ pub(crate) fn split(
     if rest.count() == header.records_count && newest.is_empty() {
         let marked = rest.is_changed().then(|| rest.into_batch(&header, rules));
         let marked = marked.transpose()?.flatten();
-        return Ok((marked.map_or(Parts::Unchanged, Parts::Marked), ids, overdue));
+        let parts = marked.map_or(Parts::Unchanged, Parts::Marked);
+        return Ok((parts, ids, overdue, placements));
     }
     held.keys = newest.keys().cloned().collect();
     let upserts = newest.into_values().filter_map(|held| held?.upsert);
     held.upserts = upserts.collect();
     held.rest = rest.into_batch(&header, rules)?;
-    Ok((Parts::Split(Box::new(held)), ids, overdue))
+    Ok((Parts::Split(Box::new(held)), ids, overdue, placements))
 }
 
 /// The parts of a batch while its records are read.
@@ -152,6 +157,7 @@ struct Split<'a> {
     /// that the log must keep.
     unstored: Vec<Record>,
     overdue: Vec<DueTime>,
+    placements: Placements,
     rest: VisibleRecords<'a>,
 }
 
@@ -186,7 +192,7 @@ impl<'a> Split<'a> {
             Ok(Command::Deliver(timing, key)) => (timing, key.map(Bytes::copy_from_slice)),
             Ok(Command::Cancel(cancelled)) => {
                 self.rest.leave_out(at);
-                return self.cancel(record, &sent, cancelled);
+                return self.cancel(record, (&sent, &parsed), cancelled);
             }
             Err(why) if rules.headers.sets_aside && why != HeaderRefused::ClocksDisagree => {
                 self.rest.leave_out(at);
@@ -202,8 +208,12 @@ impl<'a> Split<'a> {
             }
             return Ok(Effect::Duplicate);
         }
-        if key.is_some() {
-            self.note_placement(record);
+        let keys_differ = (key.as_ref()).is_some_and(|key| self.note_key(record, &parsed, key));
+        if let (Some(id), Some(of_topic)) = (message_id, &rules.schedules)
+            && rules.message_ids.is_some()
+            && !sent.has_copied_id()
+        {
+            self.placements.add_id(record, id, of_topic);
         }
         let (effect, due, recurring) = match timing {
             Timing::Now => {
@@ -223,6 +233,7 @@ impl<'a> Split<'a> {
             }
         };
         self.rest.leave_out(at);
+        self.placements.keys_differ |= keys_differ;
         let state = recurring.as_ref().map(|recurring| recurring.first.state);
         let count = write_held_headers(record, (&sent, &parsed), state, &mut self.headers)?;
         self.hold(record, count, (due, key.clone(), state.is_some()))?;
@@ -296,14 +307,17 @@ impl<'a> Split<'a> {
         });
     }
 
-    fn note_placement(&mut self, record: &RecordRef<'_>) {
-        if let Some(of_topic) = &self.rules.schedules {
-            (self.held.report).add_placement(
-                record.key(),
-                of_topic.partition,
-                of_topic.partition_count,
-            );
-        }
+    /// Notes where a record with a schedule key lies. Returns whether its two keys differ.
+    fn note_key(
+        &mut self,
+        record: &RecordRef<'_>,
+        parsed: &ChronosHeaders<'_>,
+        key: &[u8],
+    ) -> bool {
+        let of_topic = self.rules.schedules.as_ref();
+        // The schedule key of a long record key is its hash.
+        of_topic.is_some_and(|of_topic| self.placements.add_key(record, key, of_topic))
+            && !parsed.has_implied_key
     }
 
     /// Notes the hashes of a record's message id. Returns whether the record is left out.
@@ -336,14 +350,23 @@ impl<'a> Split<'a> {
     fn cancel(
         &mut self,
         record: &RecordRef<'_>,
-        sent: &ChronosHeaders<'_>,
+        (sent, parsed): (&ChronosHeaders<'_>, &ChronosHeaders<'_>),
         cancelled: Cancelled<'_>,
     ) -> Result<Effect, Refused> {
         let place = record.offset_delta;
         let key = match cancelled {
             Cancelled::Id(id) => {
                 self.held.cancels.push(id);
-                self.held.report.cancels.push((place, CancelTarget::Id(id)));
+                let of_topic = self.rules.schedules.as_ref();
+                let has_siblings = of_topic.is_some_and(|it| it.partition_count > 1);
+                let record_key = placements::record_key(record).filter(|_| has_siblings);
+                self.held.report.cancels.push(Cancel {
+                    offset_delta: place,
+                    target: CancelTarget::Id(id),
+                    record_key: record_key.map(Bytes::copy_from_slice),
+                    keys_differ: false,
+                    is_tombstone: false,
+                });
                 return Ok(Effect::Cancelled);
             }
             Cancelled::Key(key) => Bytes::copy_from_slice(key),
@@ -360,13 +383,18 @@ impl<'a> Split<'a> {
                 ..Record::default()
             });
         }
-        self.note_placement(record);
+        let keys_differ = self.note_key(record, parsed, &key);
         let effect = match self.newest.get(&key) {
             Some(Some(_held)) => Effect::Cancelled,
             Some(None) => Effect::NotFound,
             None => {
-                let target = CancelTarget::Key(key.clone());
-                self.held.report.cancels.push((place, target));
+                self.held.report.cancels.push(Cancel {
+                    offset_delta: place,
+                    target: CancelTarget::Key(key.clone()),
+                    record_key: None,
+                    keys_differ,
+                    is_tombstone: !sent.cancels_by_key(),
+                });
                 Effect::Cancelled
             }
         };

@@ -3,6 +3,7 @@
 mod report;
 
 use std::{
+    collections::HashMap,
     ffi::OsString,
     fs,
     io::{self, BufRead, BufReader, IsTerminal, Read, stdin},
@@ -27,14 +28,19 @@ use clap::{
     Args,
     builder::{OsStringValueParser, PossibleValuesParser, TypedValueParser},
 };
-use common::{partitioner::Partitioner, record_defaults::KEY_SETTING};
+use common::{
+    partitioner::{
+        LEARNED_SETTING, PARTITION_CHECK, PARTITIONER_SETTING, Partitioner, PartitionerSetting,
+        Partitioners,
+    },
+    record_defaults::KEY_SETTING,
+};
 use output::Format;
 use tokio::sync::mpsc;
 use uuid::Uuid;
 
 use super::schedule::Repeat;
 
-pub(super) const PARTITIONER: &str = "chronos.schedule.partitioner";
 /// The most bytes and lines of the input that are sent together. The broker stores them with one sync.
 const READ_BYTES: usize = 256 << 10;
 const LINES_MAX: usize = 4_096;
@@ -58,7 +64,7 @@ pub struct ProduceArgs {
     /// The partition [default: chosen by the key, or else by the message id]
     #[arg(short, long)]
     pub partition: Option<i32>,
-    /// Choose the partition of the key as this client does [default: librdkafka; but java with --schedule-key, for a cancel by key, and in a topic that requires java or uses record keys as schedule keys]
+    /// Choose the partition of the key as this client does [default: the topic's; if that has none yet, java for a schedule key, and otherwise librdkafka]
     #[arg(long, value_name = "CLIENT", conflicts_with = "partition", value_parser = partitioner_parser())]
     pub partitioner: Option<Partitioner>,
     /// A header; may be given several times
@@ -101,11 +107,8 @@ fn header(text: OsString) -> Result<(String, Vec<u8>), String> {
 
 /// Returns the parser of the option `--partitioner`.
 pub(super) fn partitioner_parser() -> impl TypedValueParser<Value = Partitioner> {
-    PossibleValuesParser::new(Partitioner::ALL.map(Partitioner::name)).try_map(|name| {
-        let mut all = Partitioner::ALL.into_iter();
-        all.find(|partitioner| partitioner.name() == name)
-            .ok_or("is not known")
-    })
+    PossibleValuesParser::new(Partitioner::ALL.map(Partitioner::name))
+        .try_map(|name| Partitioner::named(&name).ok_or("is not known"))
 }
 
 /// Sends records that have the key and the headers of the options.
@@ -122,21 +125,11 @@ pub(super) async fn run(
     mut args: ProduceArgs,
 ) -> anyhow::Result<ExitCode> {
     let mut producer = Producer::open(bootstrap, &args.topic, args.partition).await?;
-    let has_key_option = args.schedule_key.is_some();
     add_options_as_headers(&mut args);
     let cancels_by_key =
         last_header(&args, CANCEL).is_some_and(|what| what.eq_ignore_ascii_case(b"key"));
-    let needs_java = has_key_option
-        || cancels_by_key
-        || last_header(&args, REPEAT).is_some()
-        || producer.setting(PARTITIONER).await.as_deref() == Some(Partitioner::Java.name())
-        || (producer.setting(KEY_SETTING).await)
-            .is_some_and(|value| value.trim().eq_ignore_ascii_case("true"));
-    if needs_java || args.partitioner.is_some() {
-        let schedule_key =
-            last_header(&args, SCHEDULE_KEY).map(|key| OsString::from_vec(key.to_vec()));
-        args.key = args.key.or(schedule_key);
-    }
+    let schedule_key = last_header(&args, SCHEDULE_KEY).map(|key| OsString::from_vec(key.to_vec()));
+    args.key = args.key.or(schedule_key);
     let cancels = last_header(&args, CANCEL).is_some();
     let cancels_by_id = cancels && !cancels_by_key;
     let is_placed = args.partition.is_some() || args.key.is_some() || producer.partitions == 1;
@@ -145,25 +138,13 @@ pub(super) async fn run(
         "each partition of {} has its own schedule ids; name that of the record with --partition",
         args.topic
     );
-    if cancels_by_id
-        && !needs_java
-        && producer.partitions > 1
-        && args.partition.is_none()
-        && args.partitioner.is_none()
-    {
-        output::warn(
-            "the key is placed as librdkafka does; if the record was held with --schedule-key or by another client, this id names another record; --partition is safe",
-        );
-    }
-    let default = if needs_java {
-        Partitioner::Java
-    } else {
-        Partitioner::Librdkafka
-    };
+    let settings = producer.settings().await;
     let mut sender = Sender {
         producer,
         args: &args,
-        partitioner: args.partitioner.unwrap_or(default),
+        partitioner: args
+            .partitioner
+            .unwrap_or_else(|| partitioner_for(&args, &settings)),
         format,
     };
     match (&args.value, &args.file) {
@@ -178,6 +159,28 @@ pub(super) async fn run(
         }
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// Returns the partitioner for the records of the options, in a topic with these settings.
+fn partitioner_for(args: &ProduceArgs, settings: &HashMap<String, String>) -> Partitioner {
+    let value = |name: &str| settings.get(name).map_or("", |value| value.trim());
+    let is_true = |name: &str| value(name).eq_ignore_ascii_case("true");
+    let setting = PartitionerSetting::of(value(PARTITIONER_SETTING));
+    // The resend of a message id must reach the same partition, whatever the topic learns meanwhile.
+    let learned = match args.key {
+        Some(_) => Partitioners::listed(value(LEARNED_SETTING)),
+        None => Partitioners::ALL,
+    };
+    let takes_any = setting == PartitionerSetting::Any;
+    if takes_any && last_header(args, REPEAT).is_some() && is_true(PARTITION_CHECK) {
+        return Partitioner::Java;
+    }
+    let usual = if last_header(args, SCHEDULE_KEY).is_some() || is_true(KEY_SETTING) {
+        Partitioner::Java
+    } else {
+        Partitioner::Librdkafka
+    };
+    setting.partitioners(learned).choose(usual)
 }
 
 impl<'a> Sender<'a> {

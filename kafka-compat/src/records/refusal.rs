@@ -36,12 +36,22 @@ impl Refusal {
 
     /// Returns the refusal of a batch that needs the time of its arrival. Clients retry after this code, and the return of a node ends its cause.
     pub(crate) fn clocks_disagree() -> Self {
-        Self::whole(NOT_ENOUGH_REPLICAS, CLOCKS_DISAGREE)
+        Self::retriable(CLOCKS_DISAGREE)
+    }
+
+    /// Returns a refusal after which clients send the batch again.
+    pub fn retriable(message: impl Into<String>) -> Self {
+        Self::whole(NOT_ENOUGH_REPLICAS, message)
     }
 
     /// Returns whether the same batch may be accepted later.
     pub fn is_retriable(&self) -> bool {
         self.code == NOT_ENOUGH_REPLICAS
+    }
+
+    /// Returns the refusal of a batch whose record with this index is invalid.
+    pub fn invalid_record(index: i32, message: String) -> Self {
+        Self::of_record(INVALID_RECORD, index, message)
     }
 
     pub(crate) fn of_record(code: i16, index: i32, message: String) -> Self {

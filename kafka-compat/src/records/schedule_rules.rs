@@ -1,6 +1,6 @@
 //! The rules by which a partition holds records.
 
-use common::{partitioner::Partitioner, record_defaults::RecordDefaults, units::DueTime};
+use common::{record_defaults::RecordDefaults, units::DueTime};
 
 /// The rules for the schedule keys, recurring schedules and defaults of a partition. Only the batches of producers have them.
 #[derive(Clone, Debug)]
@@ -11,29 +11,14 @@ pub struct ScheduleRules {
     pub partition: usize,
     /// The number of the topic's partitions.
     pub partition_count: usize,
-    /// The records that must be in the partition which Java's partitioner chooses.
-    pub checked: CheckedKeys,
+    /// Whether a recurring schedule must be in the partition that Java's partitioner chooses.
+    pub schedules_need_java: bool,
+    /// Whether the writer is known to place a record without a record key by its schedule key or its message id.
+    pub places_keyless: bool,
     /// A record of a pull job was not sent to its inbox before this time; `None` if the partition waits for no inbox.
     pub pulled_since_ms: Option<i64>,
     /// The settings that stand in for missing headers.
     pub defaults: RecordDefaults,
-}
-
-/// The records whose partition is checked.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum CheckedKeys {
-    /// No record.
-    None,
-    /// Recurring schedules (`chronos.schedule.partition.check`).
-    OfSchedules,
-    /// All records with a schedule key (`chronos.schedule.partitioner`).
-    All,
-}
-
-/// Why Java's partitioner would not always send a record to this partition.
-pub(crate) enum Misplaced {
-    NoKey,
-    Elsewhere { sent: usize, expected: usize },
 }
 
 impl ScheduleRules {
@@ -43,25 +28,11 @@ impl ScheduleRules {
             zones,
             partition: 0,
             partition_count: 1,
-            checked: CheckedKeys::None,
+            schedules_need_java: false,
+            places_keyless: false,
             pulled_since_ms: None,
             defaults: RecordDefaults::default(),
         }
-    }
-
-    /// Returns why a record with this key does not belong to the partition.
-    pub(crate) fn misplaced(&self, record_key: Option<&[u8]>) -> Option<Misplaced> {
-        if self.partition_count < 2 {
-            return None;
-        }
-        let Some(key) = record_key else {
-            return Some(Misplaced::NoKey);
-        };
-        let (sent, expected) = (
-            self.partition,
-            Partitioner::Java.partition(key, self.partition_count),
-        );
-        (sent != expected).then_some(Misplaced::Elsewhere { sent, expected })
     }
 }
 

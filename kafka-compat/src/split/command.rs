@@ -5,8 +5,8 @@ use storage::{batch::BatchHeader, record::RecordRef};
 
 use super::timing::{self, Timing};
 use crate::{
-    record_headers::{Cancelled, ChronosHeaders, HeaderRefused, SCHEDULE_KEY},
-    records::{CheckedKeys, Misplaced, RecordRules},
+    record_headers::{Cancelled, ChronosHeaders, HeaderRefused},
+    records::RecordRules,
 };
 
 /// The effect of a produced record.
@@ -50,9 +50,6 @@ pub(super) fn of<'a>(
     parsed.check_names()?;
     parsed.message_id()?;
     if let Some(cancelled) = parsed.cancelled()? {
-        if matches!(cancelled, Cancelled::Key(_)) {
-            check_partition(record, rules)?;
-        }
         return Ok(Command::Cancel(cancelled));
     }
     let timing = timing::of(record, parsed, batch, rules)?;
@@ -63,26 +60,5 @@ pub(super) fn of<'a>(
         && !parsed.has_time()
         && parsed.has_copied_key();
     let key = parsed.schedule_key()?.filter(|_| !is_plain_copy);
-    if key.is_some() {
-        check_partition(record, rules)?;
-    }
     Ok(Command::Deliver(timing, key))
-}
-
-/// Fails if the topic requires Java's partitioner, and a record with a schedule key is in another partition.
-fn check_partition(record: &RecordRef<'_>, rules: &RecordRules) -> Result<(), HeaderRefused> {
-    let checking =
-        (rules.schedules.as_ref()).filter(|of_topic| of_topic.checked == CheckedKeys::All);
-    let why = match checking.and_then(|of_topic| of_topic.misplaced(record.key())) {
-        None => return Ok(()),
-        Some(Misplaced::NoKey) => {
-            "needs a record key, because the topic has chronos.schedule.partitioner=java".to_owned()
-        }
-        Some(Misplaced::Elsewhere { sent, expected }) => format!(
-            "was sent to partition {sent}, but its record key belongs to partition {expected}; the topic has chronos.schedule.partitioner=java (librdkafka: partitioner=murmur2_random)"
-        ),
-    };
-    Err(HeaderRefused::Malformed(format!(
-        "header {SCHEDULE_KEY} {why}"
-    )))
 }

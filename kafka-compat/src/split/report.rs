@@ -1,43 +1,39 @@
-//! Notes what the records of a split batch have done, and where their keys lie.
+//! Notes what the records of a split batch have done.
 
-use common::{effect::Effect, partitioner::Partitioner};
+use bytes::Bytes;
+use common::effect::Effect;
 use storage::frame::CancelTarget;
 
-/// So many keyed records of a batch are compared with the partitioners.
-const PLACEMENTS_MAX: usize = 16;
+use super::Placements;
 
 /// The result of a batch. The partition completes it, since only it knows the held records.
 #[derive(Clone, Debug, Default)]
 pub struct BatchReport {
     /// The effect of each record, by its offset delta.
     pub effects: Vec<Effect>,
-    /// The offset delta and the target of each cancel whose record would be of an earlier batch.
-    pub cancels: Vec<(i32, CancelTarget)>,
+    /// The cancels whose records would be of earlier batches.
+    pub cancels: Vec<Cancel>,
+    /// The offset delta of the first cancel by schedule id whose record has another record key.
+    pub foreign_cancel: Option<i32>,
     /// The offset deltas of the duplicates whose originals may be held.
     pub held_duplicates: Vec<i32>,
-    /// The first records with a schedule key and a record key, if the topic has several partitions.
-    pub placements: Vec<Placement>,
+    /// Where the records lie.
+    pub placements: Placements,
 }
 
-/// The partitioners that would have sent a record to its partition.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Placement {
-    /// Tells record keys apart.
-    pub key_hash: u32,
-    /// One bit for each of [`Partitioner::ALL`], the lowest for the first.
-    pub agreeing: usize,
-}
-
-impl Placement {
-    /// Compares a record key in partition `index` of `count` with the partitioners.
-    pub fn of(key: &[u8], index: usize, count: usize) -> Self {
-        let bits = Partitioner::ALL.into_iter().enumerate();
-        let bits = bits.map(|(bit, of)| usize::from(of.partition(key, count) == index) << bit);
-        Self {
-            key_hash: Partitioner::Java.hash(key),
-            agreeing: bits.sum(),
-        }
-    }
+/// A cancel of a batch.
+#[derive(Clone, Debug)]
+pub struct Cancel {
+    /// The place of the cancel in its batch.
+    pub offset_delta: i32,
+    /// The record that it cancels.
+    pub target: CancelTarget,
+    /// The record key of a cancel by schedule id, in a topic with several partitions.
+    pub record_key: Option<Bytes>,
+    /// Whether the record key of a cancel by key differs from its schedule key.
+    pub keys_differ: bool,
+    /// Whether the cancel is a tombstone without headers that say so.
+    pub is_tombstone: bool,
 }
 
 impl BatchReport {
@@ -52,9 +48,9 @@ impl BatchReport {
     /// Marks the cancels that have not found their records, and keeps only those in `cancels`.
     pub fn keep_unfound_cancels(&mut self, is_found: impl Fn(&CancelTarget) -> bool) {
         let mut cancels = std::mem::take(&mut self.cancels);
-        cancels.retain(|(_, target)| !is_found(target));
-        for (offset_delta, _) in &cancels {
-            self.set_effect(*offset_delta, Effect::NotFound);
+        cancels.retain(|cancel| !is_found(&cancel.target));
+        for cancel in &cancels {
+            self.set_effect(cancel.offset_delta, Effect::NotFound);
         }
         self.cancels = cancels;
     }
@@ -62,15 +58,5 @@ impl BatchReport {
     /// Returns the number of records with an effect.
     pub fn count(&self, effect: Effect) -> u64 {
         self.effects.iter().filter(|of| **of == effect).count() as u64
-    }
-
-    /// Notes where a record with a schedule key lies. Some clients place an empty key at random.
-    pub(super) fn add_placement(&mut self, record_key: Option<&[u8]>, index: usize, count: usize) {
-        if let Some(key) = record_key.filter(|key| !key.is_empty())
-            && count > 1
-            && self.placements.len() < PLACEMENTS_MAX
-        {
-            self.placements.push(Placement::of(key, index, count));
-        }
     }
 }

@@ -1,4 +1,5 @@
 mod defaults;
+mod placements;
 
 use storage::{batch::build_batch, frame::HoldFrame};
 
@@ -10,8 +11,7 @@ use crate::{
         HeaderRules, MESSAGE_ID, MISSED, OCCURRENCE_OF, REPEAT, REPEAT_UNTIL, SET_ASIDE,
     },
     records::{
-        Checked, CheckedKeys, HeldOverdue, INVALID_RECORD, ScheduleRules, check_produce, decode,
-        leave_out,
+        Checked, HeldOverdue, INVALID_RECORD, ScheduleRules, check_produce, decode, leave_out,
     },
 };
 
@@ -634,45 +634,4 @@ fn each_record_has_its_effect() {
             .effects,
         effects
     );
-}
-
-#[test]
-fn only_the_setting_refuses_keyed_commands_outside_the_partition_of_java() {
-    let is_accepted = |checked, record: &[(&'static str, &str)]| {
-        let of_topic = ScheduleRules {
-            partition_count: 2,
-            checked,
-            ..ScheduleRules::of_only_partition(recurrence::Zones::bundled())
-        };
-        let rules = RecordRules {
-            schedules: Some(of_topic),
-            ..rules()
-        };
-        // A record without a key belongs to no partition.
-        check_produce(Some(batch(&[headers(record)])), &rules).is_ok()
-    };
-    for (record, expected) in [
-        (
-            &[(SCHEDULE_KEY, "k"), (REPEAT, "@hourly")][..],
-            [true, false, false],
-        ),
-        (
-            &[(SCHEDULE_KEY, "k"), (DELIVER_AFTER, "1h")],
-            [true, true, false],
-        ),
-        (&[(SCHEDULE_KEY, "k"), (CANCEL, "key")], [true, true, false]),
-        (&[(CANCEL, "7")], [true; 3]),
-        (&[(DELIVER_AFTER, "1h")], [true; 3]),
-    ] {
-        let all = [
-            CheckedKeys::None,
-            CheckedKeys::OfSchedules,
-            CheckedKeys::All,
-        ];
-        assert_eq!(
-            all.map(|checked| is_accepted(checked, record)),
-            expected,
-            "{record:?}"
-        );
-    }
 }

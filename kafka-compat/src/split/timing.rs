@@ -1,13 +1,14 @@
 //! Decides when a produced record is due: at its time, later within its spread, or at the first occurrence of its schedule.
 
 use bytes::Bytes;
-use common::{headers::PULLED_FROM, units::DueTime};
+use common::{headers::PULLED_FROM, partitioner::Partitioner, units::DueTime};
 use recurrence::{AHEAD_MS, Held, Schedule, offset_within};
 use storage::{batch::BatchHeader, record::RecordRef};
 
+use super::placements::header;
 use crate::{
     record_headers::{ChronosHeaders, DELIVER_BY, HeaderRefused, REPEAT, first_occurrence},
-    records::{CheckedKeys, Misplaced, RecordRules},
+    records::{RecordRules, ScheduleRules},
 };
 
 /// When a record is due.
@@ -117,22 +118,11 @@ fn recurring(
     let of_topic =
         of_topic.ok_or_else(|| refused("is only for producers; a job cannot copy a schedule"))?;
     let schedule = parsed.schedule(&of_topic.zones)?;
-    if of_topic.checked == CheckedKeys::OfSchedules
-        && let Some(misplaced) = of_topic.misplaced(record.key())
-    {
-        return Err(refused(&match misplaced {
-            Misplaced::NoKey => "needs a record key in a topic with several partitions, so that each upsert reaches the same one".to_owned(),
-            Misplaced::Elsewhere { sent, expected } => format!(
-                "was sent to partition {sent}, but its record key belongs to partition {expected}, so the schedule could exist twice; use Java's partitioner (librdkafka: partitioner=murmur2_random), or set chronos.schedule.partition.check=false"
-            ),
-        }));
-    }
-    let is_pulled =
-        || (record.headers().flatten()).any(|header| header.name == PULLED_FROM.as_bytes());
+    check_partition(record, of_topic).map_err(|why| refused(&why))?;
     // Producers choose timestamps, so only one within the possible span counts.
     let sent_ms = of_topic
         .pulled_since_ms
-        .filter(|_| is_pulled())
+        .filter(|_| header(record, PULLED_FROM).is_some())
         .map(|since_ms| {
             let timestamp = batch.base_timestamp.saturating_add(record.timestamp_delta);
             match timestamp {
@@ -149,4 +139,22 @@ fn recurring(
         first,
         sent_ms,
     }))
+}
+
+/// Fails if a schedule needs Java's partitioner, and that would not always send its record to this partition.
+fn check_partition(record: &RecordRef<'_>, of_topic: &ScheduleRules) -> Result<(), String> {
+    if !of_topic.schedules_need_java || of_topic.partition_count < 2 {
+        return Ok(());
+    }
+    let key = record.key().ok_or(
+        "needs a record key in a topic with several partitions, so that each upsert reaches the same one",
+    )?;
+    let sent = of_topic.partition;
+    let expected = Partitioner::Java.partition(key, of_topic.partition_count);
+    if sent == expected {
+        return Ok(());
+    }
+    Err(format!(
+        "was sent to partition {sent}, but its record key belongs to partition {expected}, so the schedule could exist twice; use Java's partitioner (librdkafka: partitioner=murmur2_random), or set chronos.schedule.partitioner=auto"
+    ))
 }

@@ -36,6 +36,10 @@ pub const OCCURRENCE_AT: &str = "chronos-occurrence-at";
 pub const MISSED: &str = "chronos-missed";
 /// The message id: of all records with the same id, the first is stored. Stored in logs.
 pub const MESSAGE_ID: &str = "chronos-message-id";
+/// The beginning of the message ids that a pull job makes.
+pub const PULLED_ID_PREFIX: &str = "pull/";
+/// The key of a schedule, in a record that the etf1 scheduler has delivered. A pull job that imitates it can remove the record key.
+pub const SCHEDULER_KEY: &str = "scheduler-key";
 /// The message id of the record from which `schedule copy` has made this one.
 pub const COPIED_ID: &str = "chronos-copied-id";
 /// The schedule id of a held record to cancel, or `key` for the one with the schedule key. The broker cancels it and does not store the record with this header.

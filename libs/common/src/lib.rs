@@ -6,6 +6,7 @@ pub mod effect;
 pub mod header_aliases;
 pub mod header_values;
 pub mod headers;
+pub mod key_use;
 mod memory;
 pub mod parallel;
 pub mod partitioner;

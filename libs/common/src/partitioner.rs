@@ -1,4 +1,15 @@
-//! The partitions that the stock clients choose for a record key.
+//! The partitions that the stock clients choose for a record key, and the partitioners that a topic allows (ADR 37).
+
+use std::{fmt, ops::BitAnd};
+
+use serde::{Deserialize, Serialize};
+
+/// The topic setting for [`PartitionerSetting`].
+pub const PARTITIONER_SETTING: &str = "chronos.schedule.partitioner";
+/// The topic setting that shows the partitioners which agree with all schedule keys so far.
+pub const LEARNED_SETTING: &str = "chronos.schedule.partitioner.learned";
+/// The topic setting that keeps more partitions from breaking schedule keys and message ids.
+pub const PARTITION_CHECK: &str = "chronos.schedule.partition.check";
 
 /// The default partitioner of a family of clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -24,8 +35,13 @@ impl Partitioner {
         }
     }
 
+    /// Returns the partitioner with this name.
+    pub fn named(name: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|it| it.name() == name.trim())
+    }
+
     /// Returns the hash of a key.
-    pub fn hash(self, key: &[u8]) -> u32 {
+    fn hash(self, key: &[u8]) -> u32 {
         match self {
             Self::Java => murmur2(key) & 0x7fff_ffff,
             Self::Librdkafka => crc32fast::hash(key),
@@ -36,6 +52,117 @@ impl Partitioner {
     /// Returns the partition of a key, of `count` partitions.
     pub fn partition(self, key: &[u8], count: usize) -> usize {
         self.hash(key) as usize % count.max(1)
+    }
+}
+
+/// A set of partitioners. **This is a disk format**: the metadata has one bit for each of [`Partitioner::ALL`], the lowest for the first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct Partitioners(u8);
+
+impl Partitioners {
+    /// No partitioner.
+    pub const NONE: Self = Self(0);
+    /// All partitioners.
+    pub const ALL: Self = Self(0b111);
+
+    /// Returns the partitioners that send a record key to partition `index` of `count`.
+    pub fn agreeing(key: &[u8], index: usize, count: usize) -> Self {
+        if count < 2 {
+            return Self::ALL;
+        }
+        let all = Partitioner::ALL.into_iter();
+        all.filter(|it| it.partition(key, count) == index).collect()
+    }
+
+    /// Returns the partitioners of a list with commas, or all if it names none.
+    pub fn listed(names: &str) -> Self {
+        let listed: Self = names.split(',').filter_map(Partitioner::named).collect();
+        listed.non_empty().unwrap_or(Self::ALL)
+    }
+
+    /// Returns the set, unless it is empty.
+    pub fn non_empty(self) -> Option<Self> {
+        (self != Self::NONE).then_some(self)
+    }
+
+    /// Returns whether the set has a partitioner.
+    pub fn contains(self, partitioner: Partitioner) -> bool {
+        self & partitioner.into() != Self::NONE
+    }
+
+    /// Returns the partitioners in the order of [`Partitioner::ALL`].
+    pub fn iter(self) -> impl Iterator<Item = Partitioner> {
+        (Partitioner::ALL.into_iter()).filter(move |it| self.contains(*it))
+    }
+
+    /// Returns the partitioner of a writer that follows a topic: its `usual` one if the set has that, and otherwise the first.
+    pub fn choose(self, usual: Partitioner) -> Partitioner {
+        let other = self.iter().next().filter(|_| !self.contains(usual));
+        other.unwrap_or(usual)
+    }
+
+    /// Returns the names with a separator between them.
+    pub fn join(self, separator: &str) -> String {
+        let names: Vec<_> = self.iter().map(Partitioner::name).collect();
+        names.join(separator)
+    }
+}
+
+impl From<Partitioner> for Partitioners {
+    fn from(partitioner: Partitioner) -> Self {
+        Self(1 << partitioner as u8)
+    }
+}
+
+impl FromIterator<Partitioner> for Partitioners {
+    fn from_iter<I: IntoIterator<Item = Partitioner>>(partitioners: I) -> Self {
+        let bits = partitioners.into_iter().map(|it| Self::from(it).0);
+        Self(bits.fold(0, |set, bit| set | bit))
+    }
+}
+
+impl BitAnd for Partitioners {
+    type Output = Self;
+
+    fn bitand(self, other: Self) -> Self {
+        Self(self.0 & other.0)
+    }
+}
+
+impl fmt::Display for Partitioners {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.join(" or "))
+    }
+}
+
+/// The value of [`PARTITIONER_SETTING`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PartitionerSetting {
+    /// The topic requires a partitioner that agrees with all its schedule keys so far.
+    Auto,
+    /// The topic requires this partitioner.
+    Named(Partitioner),
+    /// The topic takes a schedule key in any partition.
+    Any,
+}
+
+impl PartitionerSetting {
+    /// Reads a value that the node has accepted.
+    pub fn of(value: &str) -> Self {
+        match Partitioner::named(value) {
+            Some(partitioner) => Self::Named(partitioner),
+            None if value.trim() == "auto" => Self::Auto,
+            None => Self::Any,
+        }
+    }
+
+    /// Returns the partitioners of a topic that has `learned` these.
+    pub fn partitioners(self, learned: Partitioners) -> Partitioners {
+        match self {
+            Self::Named(partitioner) => partitioner.into(),
+            Self::Auto | Self::Any => learned,
+        }
     }
 }
 
@@ -77,6 +204,18 @@ mod tests {
         assert_eq!(Partitioner::Librdkafka.hash(b"123456789"), 0xcbf4_3926);
         assert_eq!(fnv1a(b"foobar"), 0xbf9c_f968);
         assert_eq!(Partitioner::Sarama.hash(b"foobar"), 0x4063_0698);
+    }
+
+    #[test]
+    fn a_writer_keeps_its_partitioner_until_the_topic_rules_it_out() {
+        let (java, librdkafka) = (Partitioner::Java, Partitioner::Librdkafka);
+        assert_eq!(Partitioners::ALL.choose(librdkafka), librdkafka);
+        let others = Partitioners::listed("sarama, librdkafka");
+        assert_eq!(others.join(","), "librdkafka,sarama");
+        assert_eq!(others.choose(java), librdkafka);
+        assert_eq!(PartitionerSetting::of("auto").partitioners(others), others);
+        let named = PartitionerSetting::of(" java").partitioners(others);
+        assert_eq!(named.choose(librdkafka), java);
     }
 
     /// Source: Apache Kafka, `UtilsTest.testMurmur2`.

@@ -2,7 +2,10 @@
 //!
 //! It has one batch in flight, and repeats a batch only if the broker has answered that it does not lead the partition, and has not appended the batch.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::{
+    collections::{BTreeSet, HashMap},
+    time::Duration,
+};
 
 use anyhow::{Context, anyhow, ensure};
 use bytes::Bytes;
@@ -94,18 +97,22 @@ impl Producer {
         })
     }
 
-    /// Returns a setting of the topic; `None` if the broker lacks it, or the user may not see it.
-    pub async fn setting(&mut self, name: &str) -> Option<String> {
-        let request = wire::settings_request(wire::TOPIC, &self.topic, Some(name));
-        let (mut cluster, since) = self.idle.take()?;
-        let response = cluster.any().await.ok()?.ask(&request).await.ok()?;
-        self.idle = Some((cluster, since));
-        let mut settings = response.results.iter().flat_map(|result| &result.configs);
-        let value = settings
-            .find(|setting| setting.name.as_str() == name)?
-            .value
-            .as_ref()?;
-        Some(value.trim().to_owned())
+    /// Returns the settings of the topic; none if the user may not see them.
+    pub async fn settings(&mut self) -> HashMap<String, String> {
+        let request = wire::settings_request(wire::TOPIC, &self.topic, None);
+        let asking = async {
+            let (mut cluster, since) = self.idle.take()?;
+            let response = cluster.any().await.ok()?.ask(&request).await.ok()?;
+            self.idle = Some((cluster, since));
+            Some(response.results)
+        };
+        let settings = asking
+            .await
+            .into_iter()
+            .flatten()
+            .flat_map(|result| result.configs);
+        let settings = settings.filter_map(|it| Some((it.name.to_string(), it.value?.to_string())));
+        settings.collect()
     }
 
     /// Sends as many of the first records as fit into a batch, at least one. Returns their acks.

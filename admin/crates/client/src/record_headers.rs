@@ -15,9 +15,7 @@ pub const SCHEDULER_EPOCH: &str = "scheduler-epoch";
 pub const SCHEDULER_TARGET_TOPIC: &str = "scheduler-target-topic";
 /// The key that the etf1 scheduler gives to the delivered record.
 pub const SCHEDULER_TARGET_KEY: &str = "scheduler-target-key";
-/// The key of a schedule, in a record that the etf1 scheduler has delivered.
-pub const SCHEDULER_KEY: &str = "scheduler-key";
-/// The topic of that schedule.
+/// The topic of a schedule, in a record that the etf1 scheduler has delivered.
 pub const SCHEDULER_TOPIC: &str = "scheduler-topic";
 /// The timestamp of that schedule, in seconds.
 pub const SCHEDULER_TIMESTAMP: &str = "scheduler-timestamp";

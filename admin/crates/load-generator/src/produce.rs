@@ -258,9 +258,14 @@ impl<'a> Worker<'a> {
             }));
         }
         if let Some(ids) = &mut self.ids {
+            let id = ids.next();
+            // A topic with several partitions refuses a message id without a record key.
+            if record.key.is_none() && self.topic.partitions > 1 {
+                record = record.key(id.as_bytes());
+            }
             headers = Some(headers.unwrap_or_default().insert(Header {
                 key: MESSAGE_ID,
-                value: Some(ids.next()),
+                value: Some(id),
             }));
         }
         if let Some(headers) = headers {

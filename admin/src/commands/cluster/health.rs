@@ -24,6 +24,7 @@ struct ProblemRow {
 struct HealthRow {
     status: &'static str,
     problems: Vec<ProblemRow>,
+    suggestions: Vec<String>,
 }
 
 pub(super) async fn run(client: &mut Client, format: Format) -> anyhow::Result<ExitCode> {
@@ -54,8 +55,19 @@ pub(super) async fn run(client: &mut Client, format: Format) -> anyhow::Result<E
         if !is_well {
             output::rows(format, &problems)?;
         }
+        for suggestion in &health.suggestions {
+            output::note(format, &format!("suggestion: {suggestion}"));
+        }
     } else {
-        output::rows(format, &[HealthRow { status, problems }])?;
+        let suggestions = health.suggestions;
+        output::rows(
+            format,
+            &[HealthRow {
+                status,
+                problems,
+                suggestions,
+            }],
+        )?;
     }
     Ok(if is_well {
         ExitCode::SUCCESS
@@ -73,5 +85,6 @@ fn starting(why: &str) -> pb::GetHealthResponse {
             message: why.into(),
             ..pb::HealthProblem::default()
         }],
+        suggestions: Vec::new(),
     }
 }

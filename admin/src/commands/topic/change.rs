@@ -35,7 +35,7 @@ pub enum TopicChange {
         #[arg(long)]
         dry_run: bool,
     },
-    /// Add partitions to a topic; new records of a key may go to another partition
+    /// Add partitions to a topic; refused while that would break schedule keys or message ids
     Grow {
         /// The topic
         name: String,

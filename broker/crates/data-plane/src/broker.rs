@@ -19,7 +19,7 @@ use crate::{
     api::{FetchSessions, in_flight::InFlight, partition_limit::PartitionLimit},
     auth::{Auth, Caller},
     for_tests::ForTests,
-    key_placements::KeyPlacements,
+    key_placements::{Findings, NoteTurns},
 };
 
 /// How long a request waits for the latest metadata. A controller on a slow link needs a few round trips.
@@ -56,8 +56,10 @@ pub struct Broker {
     pub fire: FireHandle,
     /// The records that are about to be due in each topic with a limit of deliveries. Other nodes ask for them.
     pub demand: parking_lot::Mutex<std::collections::HashMap<common::units::TopicId, u64>>,
-    /// Where producers place their schedule keys.
-    pub key_placements: KeyPlacements,
+    /// The misplaced records that this node has accepted.
+    pub key_findings: Findings,
+    /// Lets one batch of a topic at a time tell the metadata about its schedule keys.
+    pub note_turns: NoteTurns,
     /// The consumer groups.
     pub groups: Groups,
     /// The share partitions that this node leads.

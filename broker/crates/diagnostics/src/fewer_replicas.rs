@@ -68,6 +68,7 @@ mod tests {
         let topic = Topic {
             forgot_ended: None,
             grown_ms: None,
+            key_placement: metadata::KeyPlacement::default(),
             header_version: metadata::HeaderVersion::FIRST,
             name: "t".into(),
             id: TopicId::from_u128(1),

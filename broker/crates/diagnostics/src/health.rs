@@ -29,7 +29,7 @@ pub use self::{
     header_faults::{HeaderFaults, count_set_aside},
     held_twice::{KeySample, sample_keys},
     links::problems_of_links,
-    misplaced_keys::MisplacedKeys,
+    misplaced_keys::{MisplacedKeys, suggestions},
     reason::{Gravity, Reason},
     refills::FirstSync,
 };

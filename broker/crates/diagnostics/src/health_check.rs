@@ -20,8 +20,17 @@ const SCRAPE_WAIT: Duration = Duration::from_millis(250);
 const CACHE_TIME_FACTOR: u32 = 20;
 const CACHE_TIME_MAX: Duration = Duration::from_secs(30);
 
-/// Returns the problems of the cluster, the most severe first.
-pub async fn of_cluster(broker: &Arc<Broker>) -> Vec<Problem> {
+/// The result of a check.
+#[derive(Debug)]
+pub struct Health {
+    /// The problems, the most severe first.
+    pub problems: Vec<Problem>,
+    /// Settings that would be safer, although nothing is wrong.
+    pub suggestions: Vec<String>,
+}
+
+/// Checks the cluster.
+pub async fn of_cluster(broker: &Arc<Broker>) -> Health {
     let image = broker.metadata.image();
     let of_member = async {
         match &broker.member {
@@ -33,7 +42,10 @@ pub async fn of_cluster(broker: &Arc<Broker>) -> Vec<Problem> {
     };
     let (reports, (unjoined_nodes, lagging)) =
         tokio::join!(report::of_nodes(broker, &image, None), of_member);
-    health::problems_of_cluster(&image, reports, unjoined_nodes, &lagging)
+    Health {
+        suggestions: health::suggestions(&image, &reports),
+        problems: health::problems_of_cluster(&image, reports, unjoined_nodes, &lagging),
+    }
 }
 
 /// The time of the next check for the metrics. A running check has the lock.
@@ -48,7 +60,7 @@ pub async fn update_metrics(broker: &Arc<Broker>, next: NextCheck) {
         return;
     };
     let check = tokio::spawn(async move {
-        let problems = of_cluster(&broker).await;
+        let problems = of_cluster(&broker).await.problems;
         for reason in Reason::VARIANTS {
             broker.metrics.set_problems(
                 reason.name(),

@@ -94,6 +94,7 @@ pub struct NodeReport {
     /// The records that headers have kept from consumers.
     pub header_faults: HeaderFaults,
     /// The signs that schedule keys reach the wrong partitions.
+    #[serde(rename = "key_findings")]
     pub misplaced_keys: MisplacedKeys,
     /// The certificates of the listeners.
     pub certificates: Vec<Certificate>,
@@ -126,10 +127,11 @@ pub fn own(broker: &Broker) -> NodeReport {
     let log_bytes: u64 = logs.iter().map(|(log, ..)| log.size_bytes()).sum();
     let member = broker.member.as_ref();
     let verdict = member.map(|member| member.clock().verdict());
+    let (key_samples, sampled) = health::sample_keys(&broker.metadata.image(), &all, broker.now());
     NodeReport {
-        key_samples: health::sample_keys(&broker.metadata.image(), &all, broker.now()),
+        key_samples,
         header_faults: HeaderFaults::of(&broker.metadata.image(), &all),
-        misplaced_keys: MisplacedKeys::of(broker, &all),
+        misplaced_keys: MisplacedKeys::of(broker, &all, sampled),
         rates: Some(all.iter().map(|p| p.metrics.rates()).sum()),
         certificates: Certificate::all(broker),
         version: build::VERSION.into(),

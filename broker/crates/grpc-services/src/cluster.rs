@@ -138,7 +138,10 @@ impl ClusterService for Service {
         &self,
         _: Request<pb::GetHealthRequest>,
     ) -> Result<Response<pb::GetHealthResponse>, Status> {
-        let problems = health_check::of_cluster(&self.broker).await;
+        let health_check::Health {
+            problems,
+            suggestions,
+        } = health_check::of_cluster(&self.broker).await;
         let worst = problems
             .iter()
             .map(|problem| problem.reason.gravity())
@@ -151,6 +154,7 @@ impl ClusterService for Service {
         Ok(Response::new(pb::GetHealthResponse {
             status: worst.into(),
             problems: problems.into_iter().map(problem_to_proto).collect(),
+            suggestions,
         }))
     }
 

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use common::{effect::Effect, partitioner::Partitioner};
 use data_plane::{
     Broker,
-    api::{self, error_code::Kafka},
+    api::{self, error_code::Kafka, produce::OwnBatch},
 };
 use kafka_compat::{
     protocol::messages::produce_response::PartitionProduceResponse, record_headers::SCHEDULE_KEY,
@@ -23,15 +23,20 @@ use super::{errors::unavailable, kafka, lookup};
 /// The number of times of a schedule that a dry run returns.
 const DRY_RUN_TIMES: usize = 5;
 
-/// Returns the partition of a request, of `count` partitions. All nodes find the same one.
-pub(super) fn partition_of(request: &pb::ProduceRecordRequest, count: usize) -> i32 {
+fn schedule_key(request: &pb::ProduceRecordRequest) -> Option<&[u8]> {
+    let header = request.headers.iter().rfind(|h| h.key == SCHEDULE_KEY);
+    header?.value.as_deref()
+}
+
+/// Returns the partition of a request. All nodes with the same metadata find the same one.
+pub(super) fn partition_of(request: &pb::ProduceRecordRequest, topic: &Topic) -> i32 {
     request.partition.unwrap_or_else(|| {
         // Each record of a schedule key must reach the partition that has the one before it.
-        let header = request.headers.iter().rfind(|h| h.key == SCHEDULE_KEY);
-        let schedule_key = header.and_then(|header| header.value.as_deref());
-        let bytes = request.key.as_deref().or(schedule_key);
-        let bytes = bytes.or(request.value.as_deref());
-        i32::try_from(Partitioner::Java.partition(bytes.unwrap_or_default(), count)).unwrap_or(0)
+        let key = request.key.as_deref().filter(|key| !key.is_empty());
+        let key = key.or(schedule_key(request)).or(request.key.as_deref());
+        let bytes = key.or(request.value.as_deref()).unwrap_or_default();
+        let partitioner = topic.partitioners().choose(Partitioner::Java);
+        i32::try_from(partitioner.partition(bytes, topic.partitions.len())).unwrap_or(0)
     })
 }
 
@@ -46,14 +51,14 @@ pub(super) fn record(key: Option<Bytes>, value: Option<Bytes>, headers: Vec<pb::
     }
 }
 
-/// Appends a record, and waits for its commit.
+/// Appends a record to the partition that the caller has chosen, and waits for its commit.
 pub(super) async fn append(
     broker: &Broker,
     topic: &Topic,
     partition: i32,
     record: &Record,
 ) -> PartitionProduceResponse {
-    api::produce::one_batch(broker, topic, partition, batch(broker, record)).await
+    api::produce::one_batch(broker, topic, partition, batch(broker, record, true)).await
 }
 
 /// Returns the effect of the record that [`append`] has appended.
@@ -62,11 +67,15 @@ pub(super) fn effect(answer: &PartitionProduceResponse) -> Option<Effect> {
     Effect::from_byte(*effects.first()?)
 }
 
-fn batch(broker: &Broker, record: &Record) -> Bytes {
+fn batch(broker: &Broker, record: &Record, places_keyless: bool) -> OwnBatch {
     let mut body = Vec::new();
     record.encode(&mut body);
     // Retention would delete a record whose timestamp is too early.
-    build_batch(BatchHeader::plain(1, broker.clock.bounds().latest.0), &body)
+    let bytes = build_batch(BatchHeader::plain(1, broker.clock.bounds().latest.0), &body);
+    OwnBatch {
+        bytes,
+        places_keyless,
+    }
 }
 
 /// Returns the times at which the record of a batch is delivered.
@@ -84,11 +93,13 @@ pub(super) async fn respond(
     topic: &Topic,
     request: pb::ProduceRecordRequest,
 ) -> Result<pb::ProduceRecordResponse, Status> {
-    let partition = partition_of(&request, topic.partitions.len());
+    let partition = partition_of(&request, topic);
     let led = lookup::partition(broker, &topic.name, partition)?;
+    let places_keyless = request.partition.is_some() || schedule_key(&request).is_some();
     let record = record(request.key, request.value, request.headers);
+    let batch = batch(broker, &record, places_keyless);
     if request.dry_run {
-        let checked = api::produce::check_batch(broker, topic, &led, batch(broker, &record));
+        let checked = api::produce::check_batch(broker, topic, &led, batch);
         let checked = checked.map_err(|refusal| {
             let error = Kafka::try_from_code(refusal.code).unwrap_or(Kafka::InvalidRecord);
             let of_record = refusal.record_errors.first().map(|(_, why)| why);
@@ -105,7 +116,7 @@ pub(super) async fn respond(
             effect: String::new(),
         });
     }
-    let answer = append(broker, topic, partition, &record).await;
+    let answer = api::produce::one_batch(broker, topic, partition, batch).await;
     match Kafka::try_from_code(answer.error_code) {
         // With the reason NOT_LEADER, the call would be repeated on the next leader, which may have the record.
         Some(Kafka::NotLeaderOrFollower) => {
@@ -134,6 +145,13 @@ mod tests {
 
     #[test]
     fn a_schedule_key_without_a_record_key_has_one_partition() {
+        let partitions = vec![metadata::PartitionState::default(); 10];
+        let topic = Topic::new(
+            Default::default(),
+            partitions,
+            [].into(),
+            metadata::HeaderVersion::LATEST,
+        );
         for value in ["a", "b", "c", "d"] {
             let request = pb::ProduceRecordRequest {
                 value: Some(value.into()),
@@ -144,7 +162,7 @@ mod tests {
                 ..Default::default()
             };
             // Java's partitioner gives "abc" the partition 7 of 10.
-            assert_eq!(partition_of(&request, 10), 7);
+            assert_eq!(partition_of(&request, &topic), 7);
         }
     }
 }

@@ -16,7 +16,7 @@ use data_plane::{
     auth::Caller,
 };
 use kafka_compat::protocol::messages::BrokerId;
-use metadata::{Command, HeaderVersion, Image, Outcome, SHARE_GROUP_STATE};
+use metadata::{Command, Image, Outcome, SHARE_GROUP_STATE};
 use settings::{DEFAULT_REPLICAS, Layer};
 
 use super::{
@@ -314,7 +314,7 @@ fn command(broker: &Broker, topic_id: TopicId, wish: Wish) -> Command {
             topic_id,
             assignments,
             configs,
-            header_version: HeaderVersion::LATEST,
+            header_version: broker.metadata.image().header_version_of_new_topics(),
         }
     }
 }

@@ -15,7 +15,7 @@ use settings::{Config, Kind, find_key, nearest, topic_config};
 
 use super::{
     authorized, auto_create::Refused, broker_logger, client_metrics_config, dead_letter_config,
-    group_config, repeated::repeated, topic_name,
+    group_config, key_placement, repeated::repeated, topic_name,
 };
 
 /// Resource types of Kafka's protocol.
@@ -334,9 +334,6 @@ async fn change(
         dead_letter_config::check_and_set_owner(broker, caller, (name, &before), &mut changes)
             .await?;
     }
-    if validate_only {
-        return Ok(());
-    }
     let described = changes.iter().map(|(key, new)| {
         let is_secret = find_key(key).is_some_and(|key| matches!(key.kind, Kind::Secret));
         let shown = |value: Option<&String>| {
@@ -357,6 +354,12 @@ async fn change(
         "settings of {name:?}: {}",
         described.collect::<Vec<_>>().join(", ")
     );
+    if let Target::Topic(topic) = &target {
+        key_placement::follow_settings(broker, topic, &mut changes, validate_only).await?;
+    }
+    if validate_only {
+        return Ok(());
+    }
     let command = match target {
         Target::Topic(topic) => Command::AlterTopicConfig {
             topic_id: topic.id,

@@ -2,7 +2,7 @@
 
 use cluster::{layout::planned_replicas, placement::NewPartitions};
 use common::units::{NodeId, TopicId};
-use data_plane::{Broker, api::error_code::Kafka, auth::Caller, schedule_calls};
+use data_plane::{Broker, api::error_code::Kafka, auth::Caller};
 use futures::{StreamExt, stream};
 use kafka_compat::protocol::{
     messages::{
@@ -12,21 +12,20 @@ use kafka_compat::protocol::{
     },
     protocol::StrBytes,
 };
-use metadata::{Command, Image, Outcome};
-use partition::TopicConfig;
+use metadata::{Command, Image, Outcome, Seal, Topic};
 use security::acl::{Operation, Resource};
-use settings::topic_config::PARTITION_CHECK;
 
 use super::{
     authorized,
     auto_create::{PARTITIONS_MAX, Refused, check_assignment, check_files, place},
+    key_placement,
     repeated::repeated,
     topic_changes::{self, Deadline, TopicChange},
 };
 
 /// The first version whose clients know `THROTTLING_QUOTA_EXCEEDED`.
 const KNOWS_QUOTA: i16 = 3;
-/// The most topics of one request that are searched for recurring schedules at the same time. Each search takes a thread of each leader.
+/// The most topics of one request that are searched for schedule keys at the same time. Each search takes a thread of each leader.
 const SEARCHES_MAX: usize = 16;
 
 /// A topic of the request.
@@ -36,8 +35,17 @@ struct Entry<'a> {
     result: Option<Result<(), Refused>>,
 }
 
-/// A topic's id, its number of partitions, and the brokers of those to add.
-type Growth = (TopicId, usize, Vec<Vec<NodeId>>);
+/// The partitions to add to a topic.
+#[derive(Clone)]
+struct Growth {
+    topic_id: TopicId,
+    /// The number of partitions that the topic has.
+    existing: usize,
+    /// The brokers of each new partition.
+    added: Vec<Vec<NodeId>>,
+    /// The proof that the topic has no schedule keys and message ids.
+    seal: Option<Seal>,
+}
 
 /// Handles a CreatePartitions request.
 pub async fn handle(
@@ -108,24 +116,32 @@ async fn grow(
     validate_only: bool,
     deadline: Deadline,
 ) {
-    let growths = check_all(broker, entries, deadline).await;
+    let growths = check_all(broker, entries, validate_only, deadline).await;
     let (mut accepted, mut changes) = (Vec::new(), Vec::new());
     for (entry, growth) in entries.iter_mut().zip(growths) {
         let Some(growth) = growth else { continue };
-        let change = growth.and_then(|(topic_id, existing, added)| {
-            let reserved = Some(check_files(broker, &entry.topic.name, entry.topic.count)?);
-            if !validate_only {
-                let charged = caller.mutate_partitions(added.len(), version >= KNOWS_QUOTA);
-                charged.map_err(authorized::refused)?;
-            }
-            let command = Command::CreatePartitions {
-                topic_id,
-                added,
-                existing: Some(existing),
-                time_ms: Some(broker.now().0),
-            };
-            Ok(TopicChange { command, reserved })
-        });
+        let change = growth.and_then(
+            |Growth {
+                 topic_id,
+                 existing,
+                 added,
+                 seal,
+             }| {
+                let reserved = Some(check_files(broker, &entry.topic.name, entry.topic.count)?);
+                if !validate_only {
+                    let charged = caller.mutate_partitions(added.len(), version >= KNOWS_QUOTA);
+                    charged.map_err(authorized::refused)?;
+                }
+                let command = Command::CreatePartitions {
+                    topic_id,
+                    added,
+                    existing: Some(existing),
+                    time_ms: Some(broker.now().0),
+                    seal,
+                };
+                Ok(TopicChange { command, reserved })
+            },
+        );
         match change {
             Ok(change) => {
                 accepted.push(entry);
@@ -141,8 +157,8 @@ async fn grow(
     };
     for (entry, outcome) in accepted.into_iter().zip(outcomes) {
         entry.result = match outcome {
-            // Another client has added partitions, or has deleted the topic and may have created it again. The entry is checked again.
-            Ok(Outcome::OtherPartitions | Outcome::NoSuchTopic) => None,
+            // Another client has added partitions or sent a schedule key, or has deleted the topic and may have created it again. The entry is checked again.
+            Ok(Outcome::OtherPartitions | Outcome::Unsealed | Outcome::NoSuchTopic) => None,
             outcome => Some(outcome.map(|_| ())),
         };
     }
@@ -152,16 +168,12 @@ async fn grow(
 async fn check_all(
     broker: &Broker,
     entries: &[Entry<'_>],
+    validate_only: bool,
     deadline: Deadline,
 ) -> Vec<Option<Result<Growth, Refused>>> {
     let checks = stream::iter(0..entries.len()).map(|at| async move {
         let entry = entries.get(at).filter(|entry| entry.result.is_none())?;
-        let checked = async {
-            let growth = check(broker, entry.topic)?;
-            check_schedules(broker, growth.0).await?;
-            Ok(growth)
-        };
-        Some((at, checked.await))
+        Some((at, check(broker, entry.topic, validate_only).await))
     });
     let mut checks = checks.buffer_unordered(SEARCHES_MAX);
     let mut growths = vec![None; entries.len()];
@@ -181,42 +193,36 @@ async fn check_all(
     growths
 }
 
-/// Refuses more partitions for a topic with recurring schedules: the next upsert of a key could reach another partition.
-async fn check_schedules(broker: &Broker, topic: TopicId) -> Result<(), Refused> {
-    let image = broker.metadata.image();
-    let own = &image.topic_by_id(topic).ok_or_else(unknown)?.configs;
-    if !TopicConfig::resolve(own, &broker.config.get()).checks_partition {
-        return Ok(());
-    }
-    match schedule_calls::has_schedules(broker, topic).await {
-        Ok(false) => Ok(()),
-        Ok(true) => Err((
-            Kafka::InvalidPartitions,
-            format!(
-                "The topic has recurring schedules. With more partitions, their next upserts would create them twice. Cancel them first, or set {PARTITION_CHECK}=false."
-            ),
-        )),
-        Err(why) => Err((
-            Kafka::RequestTimedOut,
-            format!(
-                "Cannot find out whether the topic has recurring schedules ({why}). Try again, or set {PARTITION_CHECK}=false."
-            ),
-        )),
-    }
-}
-
 fn unknown() -> Refused {
     let why = "This server does not host this topic-partition.";
     (Kafka::UnknownTopicOrPartition, why.into())
 }
 
 /// Checks an entry of the request, and chooses the brokers of its new partitions.
-fn check(broker: &Broker, asked: &CreatePartitionsTopic) -> Result<Growth, Refused> {
+async fn check(
+    broker: &Broker,
+    asked: &CreatePartitionsTopic,
+    validate_only: bool,
+) -> Result<Growth, Refused> {
     let image = broker.metadata.image();
     let topic = image
         .topics
         .get(asked.name.0.as_str())
         .ok_or_else(unknown)?;
+    Ok(Growth {
+        topic_id: topic.id,
+        existing: topic.partitions.len(),
+        added: assign(broker, topic, asked)?,
+        seal: key_placement::check_growth(broker, topic, validate_only).await?,
+    })
+}
+
+/// Returns the brokers of each new partition.
+fn assign(
+    broker: &Broker,
+    topic: &Topic,
+    asked: &CreatePartitionsTopic,
+) -> Result<Vec<Vec<NodeId>>, Refused> {
     let existing = topic.partitions.len();
     let now = i32::try_from(existing).unwrap_or(i32::MAX);
     if asked.count < now {
@@ -251,8 +257,7 @@ fn check(broker: &Broker, asked: &CreatePartitionsTopic) -> Result<Growth, Refus
             return Err((Kafka::InvalidReplicaAssignment, why));
         }
         let brokers = assignments.iter().map(|a| &a.broker_ids);
-        let added = check_assignment(broker, brokers)?;
-        return Ok((topic.id, existing, added));
+        return check_assignment(broker, brokers);
     }
     let new = NewPartitions {
         topic: topic.id,
@@ -263,7 +268,7 @@ fn check(broker: &Broker, asked: &CreatePartitionsTopic) -> Result<Growth, Refus
             .first()
             .map_or(1, |p| planned_replicas(p).len()),
     };
-    Ok((topic.id, existing, place(broker, new)))
+    Ok(place(broker, new))
 }
 
 impl super::ErrorCodes for CreatePartitionsResponse {

@@ -190,6 +190,7 @@ fn configs(broker: &Broker, asked: &CreatableTopic) -> Result<BTreeMap<String, S
     super::config_change::check_size(&configs)?;
     topic_config::validate(&configs, &broker.config.get())
         .map_err(|why| (Kafka::InvalidConfig, why))?;
+    super::key_placement::check_level(broker, &configs)?;
     Ok(configs)
 }
 

@@ -61,6 +61,7 @@ pub mod incremental_alter_configs;
 mod init_producer_id;
 pub mod internal_topics;
 mod join_group;
+mod key_placement;
 mod leave_group;
 mod list_config_resources;
 mod list_groups;

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use common::partitioner::{LEARNED_SETTING, PARTITIONER_SETTING, PartitionerSetting};
 use data_plane::Broker;
 use metadata::{PartitionState, Topic};
 use settings::{ConfigEntry, MIN_INSYNC, source, topic_config};
@@ -12,6 +13,8 @@ pub fn describe_topic(broker: &Broker, topic: &Topic) -> Vec<ConfigEntry> {
     let mut entries = describe(broker, &topic.configs, replicas.min().unwrap_or(1));
     // These defaults depend on the topic. As values of its own, tools would copy them to other clusters, or remove them.
     let forgets_ended = !topic.remembers_ended();
+    let takes_any = topic.partitioner_setting() == PartitionerSetting::Any;
+    let learned = topic.key_placement.learned.join(",");
     for (name, applies, value) in [
         (
             topic_config::COPIED_HEADERS,
@@ -19,6 +22,8 @@ pub fn describe_topic(broker: &Broker, topic: &Topic) -> Vec<ConfigEntry> {
             "obey",
         ),
         (topic_config::ENDED_SCHEDULES, forgets_ended, "forget"),
+        (PARTITIONER_SETTING, takes_any, "any"),
+        (LEARNED_SETTING, true, &learned),
     ] {
         if let Some(entry) = entries
             .iter_mut()

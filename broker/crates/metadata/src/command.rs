@@ -13,6 +13,7 @@ use crate::{
     bridge_job::BridgeCommand,
     cluster_change::{ClusterChange, Endpoints},
     header_version::HeaderVersion,
+    key_placement::{KEY_PLACEMENT_LEVEL, PlacementChange, Seal},
     replay_job::JobCommand,
 };
 
@@ -92,6 +93,16 @@ pub enum Command {
         /// The time of the request, in epoch milliseconds. Logs of releases before 0.4.0 lack this field.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         time_ms: Option<i64>,
+        /// The seal that the topic must still have; `None` if it may hold schedule keys.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        seal: Option<Seal>,
+    },
+    /// Changes what a topic has learned about its schedule keys.
+    PlaceKeys {
+        /// The id of the topic.
+        topic_id: TopicId,
+        /// The change.
+        change: PlacementChange,
     },
     /// Changes settings of a topic.
     AlterTopicConfig {
@@ -174,6 +185,9 @@ impl Command {
     pub(super) fn level(&self) -> Level {
         match self {
             Self::RaiseLevel { level, .. } => *level,
+            Self::PlaceKeys { .. } | Self::CreatePartitions { seal: Some(_), .. } => {
+                KEY_PLACEMENT_LEVEL
+            }
             Self::InitCluster { .. }
             | Self::RegisterBroker { .. }
             | Self::DeleteTopic { .. }
@@ -230,6 +244,7 @@ impl fmt::Display for Command {
             } => {
                 write!(f, "add {} partitions to {topic_id}", added.len())
             }
+            Self::PlaceKeys { topic_id, .. } => write!(f, "place the schedule keys of {topic_id}"),
             Self::AlterTopicConfig { topic_id, .. } => write!(f, "alter config of {topic_id}"),
             Self::AlterBrokerConfig { broker, .. } => {
                 write!(f, "alter config of broker {broker:?}")

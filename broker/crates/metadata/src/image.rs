@@ -2,7 +2,10 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use common::units::{NodeId, PartitionKey, TopicId};
+use common::{
+    partitioner::{LEARNED_SETTING, Partitioners},
+    units::{NodeId, PartitionKey, TopicId},
+};
 use kafka_compat::record_headers::HeaderRules;
 use peers::{
     ClusterName, Restore,
@@ -20,6 +23,7 @@ use crate::{
     command::Command,
     header_version::HeaderVersion,
     internal_topics::{SHARE_GROUP_STATE, is_internal},
+    key_placement::{KeyPlacement, Seal},
     outcome::Outcome,
     pull_state::PullState,
     replay_job::ReplayJob,
@@ -114,9 +118,38 @@ pub struct Topic {
     /// When partitions were last added, in epoch milliseconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub grown_ms: Option<i64>,
+    /// The facts about the schedule keys and message ids.
+    #[serde(default, skip_serializing_if = "KeyPlacement::is_default")]
+    pub key_placement: KeyPlacement,
 }
 
 impl Topic {
+    /// Returns a topic without records. Its first partitioners can be among its settings.
+    pub fn new(
+        (name, id): (String, TopicId),
+        partitions: Vec<PartitionState>,
+        mut configs: BTreeMap<String, String>,
+        header_version: HeaderVersion,
+    ) -> Self {
+        let key_placement = if header_version > HeaderVersion::OF_LEVEL_3 {
+            let listed = configs.remove(LEARNED_SETTING).unwrap_or_default();
+            KeyPlacement::new(Partitioners::listed(&listed))
+        } else {
+            KeyPlacement::default()
+        };
+        Self {
+            internal: is_internal(&name) && name != SHARE_GROUP_STATE,
+            name,
+            id,
+            partitions,
+            configs,
+            header_version,
+            forgot_ended: None,
+            grown_ms: None,
+            key_placement,
+        }
+    }
+
     /// Returns whether the topic remembers ended schedules.
     pub fn remembers_ended(&self) -> bool {
         let own = self.configs.get(ENDED_SCHEDULES);
@@ -258,30 +291,27 @@ impl Image {
                 assignments,
                 configs,
                 header_version,
-            } => self.add_topic(Topic {
-                header_version,
-                forgot_ended: None,
-                grown_ms: None,
-                internal: is_internal(&name) && name != SHARE_GROUP_STATE,
-                name,
-                id: topic_id,
-                partitions: self.new_partitions(assignments),
-                configs,
-            }),
+            } => {
+                let partitions = self.new_partitions(assignments);
+                self.add_topic(Topic::new(
+                    (name, topic_id),
+                    partitions,
+                    configs,
+                    header_version,
+                ))
+            }
             Command::CreateShareStateTopic {
                 topic_id,
                 assignments,
                 configs,
-            } => self.add_topic(Topic {
-                internal: true,
-                header_version: HeaderVersion::FIRST,
-                forgot_ended: None,
-                grown_ms: None,
-                name: SHARE_GROUP_STATE.to_owned(),
-                id: topic_id,
-                partitions: self.new_partitions(assignments),
-                configs,
-            }),
+            } => {
+                let named = (SHARE_GROUP_STATE.to_owned(), topic_id);
+                let partitions = self.new_partitions(assignments);
+                self.add_topic(Topic {
+                    internal: true,
+                    ..Topic::new(named, partitions, configs, HeaderVersion::FIRST)
+                })
+            }
             Command::DeleteTopic { topic_id } => {
                 let Some(topic) = self.topic_by_id(topic_id).cloned() else {
                     return Outcome::NoSuchTopic;
@@ -297,10 +327,16 @@ impl Image {
                 added,
                 existing,
                 time_ms,
-            } => self.add_partitions(topic_id, added, existing, time_ms),
-            Command::AlterTopicConfig { topic_id, changes } => {
-                self.edit(topic_id, |topic| alter(&mut topic.configs, changes))
+                seal,
+            } => self.add_partitions(topic_id, added, (existing, seal), time_ms),
+            Command::PlaceKeys { topic_id, change } => {
+                let version = self.version;
+                self.edit(topic_id, |topic| change.apply(topic, version))
             }
+            Command::AlterTopicConfig { topic_id, changes } => self.edit(topic_id, |topic| {
+                alter(&mut topic.configs, changes);
+                Outcome::Done
+            }),
             Command::AlterBrokerConfig { broker, changes } => {
                 alter_of(&mut self.broker_configs, broker, changes)
             }
@@ -330,17 +366,21 @@ impl Image {
         &mut self,
         topic_id: TopicId,
         added: Vec<Vec<NodeId>>,
-        existing: Option<usize>,
+        (existing, seal): (Option<usize>, Option<Seal>),
         time_ms: Option<i64>,
     ) -> Outcome {
-        let now = self.topic_by_id(topic_id).map(|t| t.partitions.len());
-        if now.is_some() && existing.is_some() && now != existing {
-            return Outcome::OtherPartitions;
-        }
         let added = self.new_partitions(added);
         self.edit(topic_id, |topic| {
+            if existing.is_some_and(|existing| existing != topic.partitions.len()) {
+                return Outcome::OtherPartitions;
+            }
+            if seal.is_some() && seal != topic.key_placement.seal {
+                return Outcome::Unsealed;
+            }
+            topic.key_placement.is_scattered |= seal.is_none();
             topic.partitions.extend(added);
             topic.grown_ms = time_ms;
+            Outcome::Done
         })
     }
 
@@ -373,13 +413,10 @@ impl Image {
         Outcome::Done
     }
 
-    fn edit(&mut self, id: TopicId, change: impl FnOnce(&mut Topic)) -> Outcome {
+    fn edit(&mut self, id: TopicId, change: impl FnOnce(&mut Topic) -> Outcome) -> Outcome {
         let name = self.names.get(&id);
         match name.and_then(|name| self.topics.get_mut(name)) {
-            Some(topic) => {
-                change(Arc::make_mut(topic));
-                Outcome::Done
-            }
+            Some(topic) => change(Arc::make_mut(topic)),
             None => Outcome::NoSuchTopic,
         }
     }
@@ -481,6 +518,7 @@ mod tests {
             added: vec![vec![NodeId(1)]; 10],
             existing: Some(2),
             time_ms: None,
+            seal: None,
         };
         assert_eq!(image.apply(grow.clone()), Outcome::Done);
         assert_eq!(image.apply(grow), Outcome::OtherPartitions);

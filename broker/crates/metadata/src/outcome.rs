@@ -14,6 +14,8 @@ pub enum Outcome {
     NoSuchTopic,
     /// The topic does not have the number of partitions that the command expects. Nothing changed.
     OtherPartitions,
+    /// The topic does not have the seal that the command expects. Nothing changed.
+    Unsealed,
     /// A job with this id exists. Nothing changed.
     JobExists,
     /// There is no job with this id. Nothing changed.

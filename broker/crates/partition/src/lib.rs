@@ -65,7 +65,7 @@ pub use message_ids::dedup::{DedupState, NotAppended, Once};
 pub use message_ids::flush::Flushed;
 pub use offset_and_epoch::OffsetAndEpoch;
 pub use partition::{Ended, Partition};
-pub use produce::{AppendedBatch, ProduceError, ProducedBatch};
+pub use produce::{Admits, AppendedBatch, ProduceError, ProducedBatch};
 pub use registry::missing_folder::{how_to_give_up, waits_for_replica};
 pub use registry::{BUSY_LOG_BYTES, Offline, Registry, RegistryOptions, Slot, UNSYNCED_BYTES};
 pub use replica::Replica;

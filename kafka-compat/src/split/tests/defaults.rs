@@ -23,7 +23,7 @@ const ONLY_KEY: RecordDefaults = RecordDefaults {
     ..BOTH
 };
 
-fn topic(defaults: RecordDefaults) -> RecordRules {
+pub(super) fn topic(defaults: RecordDefaults) -> RecordRules {
     let mut rules = rules();
     rules.message_ids = Some(HASH);
     rules.aliases = Alias::list("delay:after-s").unwrap().into();
@@ -31,7 +31,7 @@ fn topic(defaults: RecordDefaults) -> RecordRules {
     rules
 }
 
-fn record(key: Option<&str>, headers: &[(&'static str, &str)]) -> Record {
+pub(super) fn record(key: Option<&str>, headers: &[(&'static str, &str)]) -> Record {
     let headers = headers.iter();
     Record {
         key: key.map(|key| key.to_owned().into()),
@@ -41,7 +41,7 @@ fn record(key: Option<&str>, headers: &[(&'static str, &str)]) -> Record {
     }
 }
 
-fn tombstone(key: Option<&str>, headers: &[(&'static str, &str)]) -> Record {
+pub(super) fn tombstone(key: Option<&str>, headers: &[(&'static str, &str)]) -> Record {
     Record {
         value: None,
         ..record(key, headers)
@@ -49,7 +49,7 @@ fn tombstone(key: Option<&str>, headers: &[(&'static str, &str)]) -> Record {
 }
 
 /// Checks a compressed batch of these records.
-fn check(records: Vec<Record>, rules: &RecordRules) -> Checked {
+pub(super) fn check(records: Vec<Record>, rules: &RecordRules) -> Checked {
     let mut body = Vec::new();
     let header = BatchHeader::plain(i32::try_from(records.len()).unwrap(), NOW_MS);
     for (offset_delta, mut record) in (0..).zip(records) {

@@ -6,8 +6,8 @@ use admin_client::{
     batch::Record,
     record_headers::{
         APPLIED, CANCEL, COPIED_ID, DELIVER_AFTER, DELIVER_AT, DELIVER_BY, DELIVER_SPREAD,
-        MESSAGE_ID, PULLED_FROM, REPEAT, SCHEDULE_KEY, SCHEDULER_EPOCH, SCHEDULER_KEY,
-        SCHEDULER_TARGET_KEY, SCHEDULER_TIMESTAMP, SCHEDULER_TOPIC,
+        MESSAGE_ID, PULLED_FROM, PULLED_ID_PREFIX, REPEAT, SCHEDULE_KEY, SCHEDULER_EPOCH,
+        SCHEDULER_KEY, SCHEDULER_TARGET_KEY, SCHEDULER_TIMESTAMP, SCHEDULER_TOPIC,
     },
 };
 use base64::{Engine, prelude::BASE64_URL_SAFE_NO_PAD};
@@ -21,8 +21,6 @@ use common::{
 use proto::admin::v1 as pb;
 
 use super::state::{Origin, State};
-
-const ID_PREFIX: &str = "pull/";
 
 /// Returns the value of a header that has not acted before.
 fn command<'a>(record: &'a Record<'_>, name: &str, letter: u8) -> Option<&'a [u8]> {
@@ -120,7 +118,7 @@ impl Rules {
             timestamp,
         } = origin;
         format!(
-            "{ID_PREFIX}{}/{partition}/{offset}/{}/{timestamp}",
+            "{PULLED_ID_PREFIX}{}/{partition}/{offset}/{}/{timestamp}",
             self.inbox_id,
             epoch.unwrap_or(-1)
         )
@@ -231,7 +229,7 @@ impl Rules {
         // A consumer may copy our own id without the header that marks it.
         let of_producer = record
             .header(MESSAGE_ID)
-            .filter(|id| !unquoted(id).starts_with(ID_PREFIX.as_bytes()));
+            .filter(|id| !unquoted(id).starts_with(PULLED_ID_PREFIX.as_bytes()));
         if of_producer
             .and(command(&record, MESSAGE_ID, applied::ID))
             .is_none()

@@ -15,7 +15,10 @@ use admin_client::{
 };
 use anyhow::{Context, ensure};
 use bytes::Bytes;
-use common::record_defaults::{DELAY_SETTING, KEY_SETTING, RecordDefaults};
+use common::{
+    partitioner::PARTITION_CHECK,
+    record_defaults::{DELAY_SETTING, KEY_SETTING, RecordDefaults},
+};
 use kafka_protocol::{
     error::ResponseError as Kafka,
     messages::{
@@ -33,7 +36,6 @@ use tokio::time::timeout;
 pub(super) const TIMEOUT: Duration = Duration::from_secs(10);
 const ACK_TIMEOUT_MS: i32 = 8_000;
 
-const PARTITION_CHECK: &str = "chronos.schedule.partition.check";
 const WINDOW: &str = "chronos.dedup.window.ms";
 const BYTES_MAX: &str = "max.message.bytes";
 /// The headers that a record gains on its way back, and the default of Kafka for the whole record.
@@ -249,8 +251,20 @@ impl Sink {
         Ok(())
     }
 
-    /// Gives the topic at least so many partitions, and lets the partitioner of the inbox's producers decide.
+    /// Lets the partitioner of the inbox's producers decide, and gives the topic at least so many partitions, whatever it holds.
     pub(super) async fn adjust(&self, topic: &mut Topic, partitions: usize) -> anyhow::Result<()> {
+        if std::mem::take(&mut topic.checks_partition) {
+            let request = pb::UpdateTopicConfigRequest {
+                topic: self.name.clone(),
+                set: [(PARTITION_CHECK.into(), "false".into())].into(),
+                ..Default::default()
+            };
+            self.topics()
+                .update_topic_config(request)
+                .await
+                .map_err(grpc::to_error)
+                .with_context(|| format!("cannot set {PARTITION_CHECK}=false"))?;
+        }
         if topic.partitions < partitions {
             let request = pb::AddPartitionsRequest {
                 topic: self.name.clone(),
@@ -263,18 +277,6 @@ impl Sink {
                 .map_err(grpc::to_error)
                 .with_context(|| format!("cannot give {} {partitions} partitions", self.name))?;
             topic.partitions = partitions;
-        }
-        if std::mem::take(&mut topic.checks_partition) {
-            let request = pb::UpdateTopicConfigRequest {
-                topic: self.name.clone(),
-                set: [(PARTITION_CHECK.into(), "false".into())].into(),
-                ..Default::default()
-            };
-            self.topics()
-                .update_topic_config(request)
-                .await
-                .map_err(grpc::to_error)
-                .with_context(|| format!("cannot set {PARTITION_CHECK}=false"))?;
         }
         Ok(())
     }

@@ -44,7 +44,7 @@ pub struct ImportArgs {
     topic: String,
     #[command(flatten)]
     file: FileArgs,
-    /// Choose the partition of each key as this client does [default: that of the exported topic, or else java]
+    /// Choose the partition of each key as this client does [default: the topic's; if that has none yet, that of the exported topic, or else java]
     #[arg(long, value_name = "CLIENT", value_parser = partitioner_parser())]
     partitioner: Option<Partitioner>,
     /// Action for records whose due time has passed [default: leave them out, and fail]

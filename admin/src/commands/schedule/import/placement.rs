@@ -2,20 +2,21 @@
 
 use admin_client::record_headers::{MESSAGE_ID, SCHEDULE_KEY};
 use anyhow::ensure;
-use common::partitioner::Partitioner;
+use common::partitioner::{
+    LEARNED_SETTING, PARTITION_CHECK, PARTITIONER_SETTING, Partitioner, PartitionerSetting,
+    Partitioners,
+};
 use output::timer_line::last_header;
 use proto::admin::v1 as pb;
 
-use crate::commands::{produce::PARTITIONER, schedule::file::Timer};
-
-const PARTITION_CHECK: &str = "chronos.schedule.partition.check";
+use crate::commands::schedule::file::Timer;
 
 /// The way in which a timer is placed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Choice {
     /// The file names the partition, or this partition knows the timer.
     Named(i32),
-    /// The topic requires Java's partitioner for this timer.
+    /// The topic takes any partitioner, but requires Java's for this schedule.
     Java,
     /// The partitioner of the whole file decides.
     ByKey,
@@ -32,72 +33,105 @@ impl Choice {
 
 pub(super) struct Placement {
     partition_count: i32,
-    /// Whether the topic requires Java's partitioner for all schedule keys.
+    /// Whether the topic requires one partitioner for all schedule keys.
     checks_keys: bool,
-    /// Whether it requires that for recurring schedules.
-    checks_schedules: bool,
+    /// Whether it requires Java's for recurring schedules.
+    schedules_need_java: bool,
     /// The partitioner of the option.
     chosen: Option<Partitioner>,
+    /// The partitioners of the topic that agree with the option, and with the partitions that the file names.
+    allowed: Partitioners,
     /// The partitioners that would have put each exported record where it was.
-    possible: Vec<Partitioner>,
+    of_export: Partitioners,
     /// Whether a partitioner places a schedule key.
     places_keys: bool,
 }
 
 impl Placement {
     pub(super) fn new(topic: &pb::Topic, chosen: Option<Partitioner>) -> anyhow::Result<Self> {
-        let has = |name: &str, value: &str| {
-            let mut settings = topic.settings.iter();
-            settings.any(|own| own.name == name && own.value().trim().eq_ignore_ascii_case(value))
+        let value = |name: &str| {
+            let setting = topic.settings.iter().find(|setting| setting.name == name);
+            setting.map_or("", |setting| setting.value().trim())
         };
-        let has_several = topic.partition_count > 1;
-        let checks_keys = has_several && has(PARTITIONER, Partitioner::Java.name());
+        let setting = PartitionerSetting::of(value(PARTITIONER_SETTING));
+        let of_topic = setting.partitioners(Partitioners::listed(value(LEARNED_SETTING)));
+        let (has_several, takes_any) = (
+            topic.partition_count > 1,
+            setting == PartitionerSetting::Any,
+        );
+        let checks_keys = has_several && !takes_any;
         ensure!(
-            !checks_keys || chosen.is_none_or(|chosen| chosen == Partitioner::Java),
-            "the topic has {PARTITIONER}=java; leave out --partitioner"
+            !checks_keys || chosen.is_none_or(|chosen| of_topic.contains(chosen)),
+            "the topic has the partitioner {of_topic}; leave out --partitioner, or reset {LEARNED_SETTING} while the topic holds no schedule key"
         );
         Ok(Self {
             partition_count: topic.partition_count,
             checks_keys,
-            checks_schedules: has_several && !has(PARTITION_CHECK, "false"),
+            schedules_need_java: has_several
+                && takes_any
+                && !value(PARTITION_CHECK).eq_ignore_ascii_case("false"),
             chosen,
-            possible: Partitioner::ALL.to_vec(),
+            allowed: chosen.map_or(of_topic, Partitioners::from),
+            of_export: Partitioners::ALL,
             places_keys: false,
         })
     }
 
     /// Decides how a timer is placed, and notes where it was.
     pub(super) fn choose(&mut self, timer: &Timer) -> Result<Choice, String> {
-        let (origin, key) = (&timer.origin, timer.record.key.as_deref());
+        let (origin, schedule_key) = (&timer.origin, timer.header(SCHEDULE_KEY));
+        let key = timer.record.key.as_deref().or(schedule_key);
         let is_exported = origin.schedule_id.is_some();
-        let has_schedule_key = timer.header(SCHEDULE_KEY).is_some();
-        if self.checks_keys && has_schedule_key || self.checks_schedules && timer.repeats() {
-            let key = key.ok_or("the topic needs a record key to place this timer; set key")?;
-            let partition = place(Partitioner::Java, key, self.partition_count);
-            if !is_exported && origin.partition.is_some_and(|named| named != partition) {
-                return Err(format!(
-                    "the topic takes this key only in partition {partition}; leave out the field partition"
-                ));
-            }
+        let named = origin.partition.filter(|_| !is_exported);
+        if self.schedules_need_java && timer.repeats() {
+            let key = timer
+                .record
+                .key
+                .as_deref()
+                .ok_or("the topic needs a record key to place this timer; set key")?;
+            self.check_named(key, named, Partitioner::Java.into())?;
             return Ok(Choice::Java);
         }
+        let checked_key = key.filter(|_| self.checks_keys && schedule_key.is_some());
+        if let Some(key) = checked_key {
+            self.allowed = self.check_named(key, named, self.allowed)?;
+        }
         let stays = self.chosen.is_none() && origin.partition_count == Some(self.partition_count);
-        match origin.partition.filter(|_| stays || !is_exported) {
+        match origin
+            .partition
+            .filter(|_| checked_key.is_none() && (stays || !is_exported))
+        {
             Some(partition) if partition < self.partition_count => Ok(Choice::Named(partition)),
             Some(_) => Err(format!(
                 "the topic has only the partitions 0 to {}",
                 self.partition_count - 1
             )),
             None => {
-                self.places_keys |= has_schedule_key;
+                self.places_keys |= schedule_key.is_some();
                 if let (Some(key), Some(partition), Some(count)) =
                     (key, origin.partition, origin.partition_count)
                 {
-                    (self.possible).retain(|other| place(*other, key, count) == partition);
+                    self.of_export = self.of_export & agreeing(key, partition, count);
                 }
                 Ok(Choice::ByKey)
             }
         }
+    }
+
+    /// Returns those `partitioners` that send a key to the partition that its line has `named`. Fails if none does.
+    fn check_named(
+        &self,
+        key: &[u8],
+        named: Option<i32>,
+        partitioners: Partitioners,
+    ) -> Result<Partitioners, String> {
+        let fitting = named.map_or(Partitioners::ALL, |named| {
+            agreeing(key, named, self.partition_count)
+        });
+        (partitioners & fitting).non_empty().ok_or_else(|| {
+            let partition = place(partitioners.choose(Partitioner::Java), key, self.partition_count);
+            format!("the topic takes this key only in partition {partition}; leave out the field partition")
+        })
     }
 
     /// Returns the partition of a record, after all timers were chosen.
@@ -112,18 +146,32 @@ impl Placement {
         }
     }
 
-    fn partitioner(&self) -> Partitioner {
-        let of_export = self.possible.first().copied();
-        self.chosen.or(of_export).unwrap_or(Partitioner::Java)
+    /// Returns the partitioners among which the import may choose.
+    fn candidates(&self) -> Partitioners {
+        (self.allowed & self.of_export)
+            .non_empty()
+            .unwrap_or(self.allowed)
     }
 
-    /// Returns a text if the user has not said which partitioner the producers have, and it matters.
+    fn partitioner(&self) -> Partitioner {
+        self.candidates().choose(Partitioner::Java)
+    }
+
+    /// Returns a text if the partitioner of the producers is not known, and it matters.
     pub(super) fn warning(&self) -> Option<String> {
         let name = self.partitioner().name();
-        (self.chosen.is_none() && self.places_keys && self.partition_count > 1).then(|| {
+        (self.candidates().iter().count() > 1 && self.places_keys && self.partition_count > 1).then(|| {
             format!("the keys are placed as by --partitioner {name}; a producer with another partitioner cannot cancel or replace these timers")
         })
     }
+}
+
+fn agreeing(key: &[u8], partition: i32, count: i32) -> Partitioners {
+    Partitioners::agreeing(
+        key,
+        partition.unsigned_abs() as usize,
+        count.unsigned_abs() as usize,
+    )
 }
 
 fn place(partitioner: Partitioner, key: &[u8], count: i32) -> i32 {

@@ -153,8 +153,10 @@ impl Restore<'_> {
     ) -> anyhow::Result<ExitCode> {
         let name = &self.args.name;
         let old = &self.source.topic;
-        let mut wanted =
-            settings::wanted(settings::own(old), existing.map_or_default(settings::own));
+        let mut wanted = settings::wanted(
+            settings::of_backup(old),
+            existing.map_or_default(settings::own),
+        );
         let oldest_unread = self.oldest_unread(existing.is_some()).await?;
         let unread_ms = oldest_unread.map(|ms| now_ms().saturating_sub(ms));
         let by_time = unread_ms.and_then(|age_ms| settings::keep_by_time(&mut wanted, old, age_ms));
@@ -269,7 +271,7 @@ impl Restore<'_> {
     async fn prepare_topic(
         &self,
         existing: Option<&pb::Topic>,
-        settings: Values,
+        mut settings: Values,
     ) -> anyhow::Result<pb::Topic> {
         let topic = self.args.name.clone();
         let partition_count = self.source.topic.partition_count;
@@ -277,6 +279,7 @@ impl Restore<'_> {
         if let Some(existing) = existing {
             self.replace_settings(existing, settings).await?;
         } else {
+            settings.extend(settings::learned(&self.source.topic));
             let request = pb::CreateTopicRequest {
                 topic,
                 partition_count: Some(partition_count),

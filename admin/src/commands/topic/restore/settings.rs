@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use common::partitioner::{LEARNED_SETTING, PARTITIONER_SETTING, Partitioners};
 use proto::admin::v1 as pb;
 
 use crate::commands::schedule::WITHOUT_IDS;
@@ -41,6 +42,21 @@ pub(super) fn own(topic: &pb::Topic) -> Values {
         .filter(|setting| setting.source() == pb::SettingSource::Topic);
     own.filter_map(|setting| Some((setting.name.clone(), setting.value.clone()?)))
         .collect()
+}
+
+/// Returns the settings that a topic gets from its backup. A topic from an earlier release must still take any partitioner.
+pub(super) fn of_backup(old: &pb::Topic) -> Values {
+    let mut values = own(old);
+    let takes_any = value(old, PARTITIONER_SETTING).filter(|value| *value == "any");
+    values.extend(takes_any.map(|any| (PARTITIONER_SETTING.into(), any.into())));
+    values
+}
+
+/// Returns the setting that gives a new topic the partitioners that its backup has learned.
+pub(super) fn learned(old: &pb::Topic) -> Option<(String, String)> {
+    let names = value(old, LEARNED_SETTING)?;
+    (Partitioners::listed(names) != Partitioners::ALL)
+        .then(|| (LEARNED_SETTING.into(), names.into()))
 }
 
 /// Returns the settings for the copy, given those that the topic has in the end.

@@ -9,6 +9,7 @@
 //! - A record whose message id is already in the log is left out, and acknowledged as if it had been appended (see [`partition::message_ids`]).
 //! - A batch waits for an open transaction that has one of its message ids or schedule keys. If the client leaves meanwhile, the batch and the later
 //!   requests of its connection are dropped: they would undo what the client has sent since.
+//! - A batch is refused if one of its schedule keys, cancels or message ids could miss its record in another partition (see [`crate::key_placements`]).
 //! - A client can ask for the effect of each record (see [`common::effect`]).
 //! - A batch of a transaction is appended when the coordinator knows that the partition is part of the transaction. The client has added
 //!   the partition before; from v12 on the broker adds it here (KIP-890), and later requests of the connection wait for that.
@@ -81,10 +82,13 @@ pub(super) async fn handle(
     let image = broker.metadata.image();
     let begun = Instant::now();
     let client_id = caller.client_id();
+    let wants_effects = (request.unknown_tagged_fields).contains_key(&common::effect::TAG);
     let shared = append::Request {
         broker,
         client_id: &client_id,
-        wants_effects: (request.unknown_tagged_fields).contains_key(&common::effect::TAG),
+        wants_effects,
+        // Only `chronosctl` asks for the effects.
+        places_keyless: wants_effects,
         version,
         acks,
         may_set_aside: true,
@@ -184,17 +188,26 @@ fn refused_part(
     Outcome::with_message(data.index, refused)
 }
 
+/// A batch that this node has made for a client of the gRPC API.
+#[derive(Debug)]
+pub struct OwnBatch {
+    /// The encoded batch.
+    pub bytes: bytes::Bytes,
+    /// Whether the same call always reaches the same partition, even without a record key.
+    pub places_keyless: bool,
+}
+
 /// Appends a batch for a client of the gRPC API, and waits for its commit.
 pub async fn one_batch(
     broker: &Broker,
     topic: &Topic,
     index: i32,
-    batch: bytes::Bytes,
+    batch: OwnBatch,
 ) -> PartitionProduceResponse {
-    let request = append::Request::of_grpc(broker);
+    let request = append::Request::of_grpc(broker, batch.places_keyless);
     let data = PartitionProduceData::default()
         .with_index(index)
-        .with_records(Some(batch));
+        .with_records(Some(batch.bytes));
     let outcome = append::append(request, topic, data, None).await;
     outcome.answered(request.deadline).await
 }

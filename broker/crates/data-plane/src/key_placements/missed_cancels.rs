@@ -1,4 +1,4 @@
-//! Looks for the keys of cancels that have found nothing in the other partitions of their topic. It cancels nothing there.
+//! Looks for the records of accepted cancels that have found nothing in the other partitions of their topic. It cancels nothing there.
 //!
 //! Some programs send a cancel to each partition. So a cancel counts as missed only if the same record is still held one round later.
 
@@ -8,18 +8,20 @@ use common::units::TopicId;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
-use super::{MissedCancel, Unfound};
-use crate::{
-    Broker,
-    schedule_calls::{self, HeldKey},
+use super::{
+    fault::Fault,
+    findings::Unfound,
+    leaders::{self, FoundRecord},
 };
+use crate::Broker;
 
 const ROUND_EVERY: Duration = Duration::from_secs(3);
 
-/// A cancel whose key another partition held in the last round.
-struct Suspect {
-    cancel: Unfound,
-    held: HeldKey,
+/// The cancels of a topic, and the records that other partitions held for them in the last round.
+struct Suspects {
+    topic: TopicId,
+    cancels: Vec<Unfound>,
+    held: Vec<FoundRecord>,
 }
 
 /// Runs until the node stops.
@@ -28,50 +30,47 @@ pub async fn search(broker: Arc<Broker>, stopped: CancellationToken) {
         let mut suspects = Vec::new();
         loop {
             sleep(ROUND_EVERY).await;
-            for (topic, of_topic) in std::mem::take(&mut suspects) {
-                note_still_held(&broker, topic, of_topic).await;
+            for of_topic in std::mem::take(&mut suspects) {
+                report_still_held(&broker, of_topic).await;
             }
-            for (topic, cancels) in broker.key_placements.take_unfound(&broker.metadata.image()) {
-                suspects.push((topic, suspects_among(&broker, topic, cancels).await));
+            for (topic, cancels) in broker.key_findings.take_unfound() {
+                let held = held_elsewhere(&broker, topic, &cancels).await;
+                if !held.is_empty() {
+                    suspects.push(Suspects {
+                        topic,
+                        cancels,
+                        held,
+                    });
+                }
             }
         }
     };
     stopped.run_until_cancelled(rounds).await;
 }
 
-async fn suspects_among(broker: &Broker, topic: TopicId, cancels: Vec<Unfound>) -> Vec<Suspect> {
-    let keys: Vec<_> = cancels.iter().map(|cancel| cancel.key.clone()).collect();
-    let found = schedule_calls::find_held(broker, topic, &keys).await;
-    let suspects = cancels.into_iter().filter_map(|cancel| {
-        let held = (found.iter())
-            .find(|held| held.key == cancel.key && held.partition != cancel.partition);
-        Some(Suspect {
-            held: held?.clone(),
-            cancel,
-        })
+async fn held_elsewhere(broker: &Broker, topic: TopicId, cancels: &[Unfound]) -> Vec<FoundRecord> {
+    let sought: Vec<_> = cancels.iter().map(|cancel| cancel.sought.clone()).collect();
+    let mut found = leaders::find_cancelled(broker, (topic, None), &sought)
+        .await
+        .found;
+    found.retain(|held| {
+        cancels
+            .get(held.place)
+            .is_some_and(|it| it.partition != held.partition)
     });
-    suspects.collect()
+    found
 }
 
-/// Notes the cancels as missed whose records are still held.
-async fn note_still_held(broker: &Broker, topic: TopicId, suspects: Vec<Suspect>) {
-    if suspects.is_empty() {
-        return;
-    }
-    let keys: Vec<_> = suspects
-        .iter()
-        .map(|suspect| suspect.held.key.clone())
-        .collect();
-    let found = schedule_calls::find_held(broker, topic, &keys).await;
-    for Suspect { cancel, held } in suspects {
-        if found.contains(&held) {
-            let missed = MissedCancel {
-                client_id: cancel.client_id,
-                sent_to: cancel.partition,
-                held_in: held.partition,
-                was_checked: cancel.was_checked,
-            };
-            broker.key_placements.note_missed(topic, missed);
-        }
+async fn report_still_held(broker: &Broker, suspects: Suspects) {
+    let held = held_elsewhere(broker, suspects.topic, &suspects.cancels).await;
+    let image = broker.metadata.image();
+    if let Some(held) = held.iter().find(|held| suspects.held.contains(held))
+        && let Some(cancel) = suspects.cancels.get(held.place)
+        && let Some(topic) = image.topic_by_id(suspects.topic)
+    {
+        let fault = Fault::HeldElsewhere(held.partition);
+        (broker.key_findings).add(topic, || {
+            fault.describe(&cancel.client_id, cancel.partition)
+        });
     }
 }

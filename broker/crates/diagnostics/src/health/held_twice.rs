@@ -1,11 +1,15 @@
 //! Finds schedule keys that are held in two partitions. Clients with different partitioners cause that for most keys, so a sample shows it.
 
 use std::{
-    collections::{BTreeSet, HashMap},
+    collections::{BTreeMap, BTreeSet, HashMap},
     sync::Arc,
 };
 
-use common::units::{TimestampMs, TopicId};
+use common::{
+    key_use::KeyUse,
+    partitioner::Partitioners,
+    units::{TimestampMs, TopicId},
+};
 use metadata::Image;
 use partition::{Partition, held::read::Loader};
 use twox_hash::XxHash3_64;
@@ -21,28 +25,35 @@ const KEYS_MAX: usize = 4_096;
 /// The topic, the partition, and a hash of the keys of a held record.
 pub type KeySample = (TopicId, i32, u64);
 
-/// Returns the first keys of the partitions that a node leads. Blocks on the disk.
+/// Returns the first keys of the partitions that a node leads, and the partitioners that agree with those of each topic. Blocks on the disk.
 pub fn sample_keys(
     image: &Image,
     partitions: &[Arc<Partition>],
     now: TimestampMs,
-) -> Vec<KeySample> {
-    let has_siblings = |partition: &Partition| {
+) -> (Vec<KeySample>, BTreeMap<TopicId, Partitioners>) {
+    let count_of = |partition: &Partition| {
         let topic = image.topic_by_id(partition.key.topic);
-        topic.is_some_and(|topic| topic.partitions.len() > 1)
+        topic.map_or(0, |topic| topic.partitions.len())
     };
     let keyed = partitions
         .iter()
-        .filter(|p| has_siblings(p) && p.held().has_keys());
+        .filter(|p| count_of(p) > 1 && p.held().has_keys());
     let keyed: Vec<_> = keyed.take(KEYS_MAX).collect();
     let each = KEYS_PER_PARTITION.min(KEYS_MAX / keyed.len().max(1));
-    let mut samples = Vec::new();
+    let (mut samples, mut agreeing) = (Vec::new(), BTreeMap::new());
     for partition in keyed {
         let mut loader = Loader::new(partition.held());
         // Requests for the records report errors of the disk.
         let keys = partition.held().first_undelivered_keys(now, each);
         for key in keys.unwrap_or_default() {
             if let Ok(Some(held)) = loader.load_by_key(&key) {
+                let index = partition.key.index.unsigned_abs() as usize;
+                let used =
+                    KeyUse::of_held(held.record.key.as_deref(), &key, index, count_of(partition));
+                let of_topic = agreeing
+                    .entry(partition.key.topic)
+                    .or_insert(Partitioners::ALL);
+                *of_topic = *of_topic & used.partitioners;
                 // An application may use one schedule key for the one-time records of several record keys.
                 let of_record = held.record.key.as_deref().map_or(0, XxHash3_64::oneshot);
                 for seed in [Some(of_record), held.repeats().then_some(0)]
@@ -55,7 +66,7 @@ pub fn sample_keys(
             }
         }
     }
-    samples
+    (samples, agreeing)
 }
 
 /// Returns a problem for each topic of which two partitions hold the same key.

@@ -5,30 +5,40 @@ use std::{
     sync::Arc,
 };
 
-use common::units::{TimestampMs, TopicId};
-use data_plane::{
-    Broker,
-    key_placements::{KeyCounts, MissedCancel, TopicPlacements, is_checked, partitioners},
+use common::{
+    partitioner::{PARTITIONER_SETTING, PartitionerSetting, Partitioners},
+    units::{TimestampMs, TopicId},
 };
+use data_plane::{Broker, key_placements::refuses};
 use metadata::{Image, Topic};
 use partition::Partition;
 use serde::{Deserialize, Serialize};
-use settings::topic_config::PARTITIONER;
+use settings::topic_config::PARTITION_CHECK;
 
 use super::{Problem, Reason, problem};
 use crate::report::Reports;
 
+/// The most topics that get a suggestion.
+const SUGGESTIONS_MAX: usize = 100;
+
 /// What a node has noticed in the partitions that it leads.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct MisplacedKeys {
-    placements: Vec<TopicPlacements>,
+    /// The last fault of each topic that has accepted a misplaced record.
+    faults: Vec<(TopicId, String)>,
+    /// The partitioners that agree with the sampled keys of each topic.
+    sampled: BTreeMap<TopicId, Partitioners>,
     /// The topics that hold keyed records from before their last partitions were added.
     grown: BTreeSet<TopicId>,
 }
 
 impl MisplacedKeys {
     /// Returns the notes of this node. Blocks on the disk.
-    pub fn of(broker: &Broker, partitions: &[Arc<Partition>]) -> Self {
+    pub fn of(
+        broker: &Broker,
+        partitions: &[Arc<Partition>],
+        sampled: BTreeMap<TopicId, Partitioners>,
+    ) -> Self {
         let image = broker.metadata.image();
         let mut grown = BTreeSet::new();
         for partition in partitions {
@@ -45,112 +55,88 @@ impl MisplacedKeys {
             }
         }
         Self {
-            placements: broker.key_placements.all(&image),
+            faults: broker.key_findings.messages(&image),
+            sampled,
             grown,
         }
     }
 }
 
-/// The notes of all nodes about a topic.
-#[derive(Default)]
-struct Findings<'a> {
-    clients: BTreeMap<&'a str, KeyCounts>,
-    missed: Vec<&'a MissedCancel>,
-    has_grown: bool,
+fn of_nodes(reports: &Reports) -> impl Iterator<Item = &MisplacedKeys> {
+    reports
+        .values()
+        .flatten()
+        .map(|report| &report.misplaced_keys)
 }
 
-impl Findings<'_> {
-    fn messages(&self, image: &Image, topic: &Topic) -> impl Iterator<Item = String> {
-        let name = &topic.name;
-        let search =
-            format!("chronosctl schedule cancel -t {name} -s KEY, which searches all partitions");
-        let of_producers = if is_checked(image, topic) {
-            // Producers get an error for each misplaced key, so only later cancels count.
-            let missed = self.missed.iter().find(|missed| missed.was_checked);
-            missed.map(|missed| format!(
-                "{}; the record has another record key, or is older than {PARTITIONER}=java; cancel such records with {search}",
-                describe(missed)
-            ))
-        } else {
-            let cause = (self.disagreement(topic.partitions.len()))
-                .or_else(|| self.missed.first().copied().map(describe));
-            // The setting does not act in a pulled topic.
-            let check = if image.is_pulled(name) {
-                String::new()
-            } else {
-                format!(", and run chronosctl topic alter {name} -c {PARTITIONER}=java")
-            };
-            cause.map(|cause| format!(
-                "{cause}; give all producers the same record key and Java's partitioner (librdkafka: partitioner=murmur2_random){check}; cancel the records that are already held with {search}"
-            ))
-        };
-        let of_growth = self.has_grown.then(|| format!(
-            "partitions were added while records with schedule keys were held, so their cancels and replacements can reach other partitions; until these records are gone, cancel with {search}"
-        ));
-        of_producers.into_iter().chain(of_growth)
-    }
-
-    fn disagreement(&self, partitions: usize) -> Option<String> {
-        let mut users = BTreeMap::<_, Vec<_>>::new();
-        for (client, counts) in &self.clients {
-            for partitioner in partitioners(counts, partitions) {
-                users
-                    .entry(partitioner)
-                    .or_default()
-                    .push(format!("'{}'", client.escape_debug()));
-            }
-        }
-        let uses = users.iter().map(|(partitioner, clients)| {
-            format!(
-                "{} by {}",
-                partitioner.name(),
-                telemetry::first_few(clients.iter().cloned())
-            )
-        });
-        (users.len() > 1).then(|| {
-            let uses = uses.collect::<Vec<_>>().join("; ");
-            format!("producers use different partitioners ({uses}), so cancels and replacements miss their records")
-        })
-    }
-}
-
-fn describe(missed: &MissedCancel) -> String {
+fn cancel_command(topic: &Topic) -> String {
     format!(
-        "a cancel by '{}' has found nothing in partition {}, and partition {} still holds its key",
-        missed.client_id.escape_debug(),
-        missed.sent_to,
-        missed.held_in
+        "chronosctl schedule cancel -t {} -s KEY, which searches all partitions",
+        topic.name
+    )
+}
+
+fn describe_fault(image: &Image, topic: &Topic, fault: &str) -> String {
+    let settings = if refuses(image, topic) || image.is_pulled(&topic.name) {
+        String::new()
+    } else {
+        format!(
+            "; then set {PARTITIONER_SETTING}=auto, or {PARTITION_CHECK}=false if producers choose partitions themselves"
+        )
+    };
+    format!(
+        "{fault}{settings}; cancel the records that were missed with {}",
+        cancel_command(topic)
     )
 }
 
 /// Returns the problems of all topics.
 pub(super) fn problems(image: &Image, reports: &Reports) -> Vec<Problem> {
-    let mut topics = BTreeMap::<TopicId, Findings<'_>>::new();
-    for of_node in reports
-        .values()
-        .flatten()
-        .map(|report| &report.misplaced_keys)
-    {
-        for topic in &of_node.grown {
-            topics.entry(*topic).or_default().has_grown = true;
-        }
-        for placements in &of_node.placements {
-            let findings = topics.entry(placements.topic).or_default();
-            findings.missed.extend(&placements.missed);
-            for (client, counts) in &placements.clients {
-                let sums = findings.clients.entry(client).or_default();
-                for (sum, count) in sums.iter_mut().zip(counts) {
-                    *sum += count;
-                }
-            }
-        }
+    let faults = of_nodes(reports).flat_map(|of_node| &of_node.faults);
+    let faults: BTreeMap<_, _> = faults.map(|(topic, fault)| (topic, fault)).collect();
+    let of_faults = faults.into_iter().filter_map(|(id, fault)| {
+        let topic = image.topic_by_id(*id)?;
+        Some((topic, describe_fault(image, topic, fault)))
+    });
+    let grown: BTreeSet<_> = of_nodes(reports)
+        .flat_map(|of_node| &of_node.grown)
+        .collect();
+    let of_growth = grown.into_iter().filter_map(|id| {
+        let topic = image.topic_by_id(*id)?;
+        let why = format!(
+            "partitions were added while records with schedule keys were held, so their cancels and replacements can reach other partitions; until these records are gone, cancel with {}",
+            cancel_command(topic)
+        );
+        Some((topic, why))
+    });
+    let all = of_faults.chain(of_growth);
+    all.map(|(topic, why)| problem(Reason::KeysMisplaced, &topic.name, why))
+        .collect()
+}
+
+/// Returns a suggestion for each topic from an earlier release that could refuse misplaced records without stopping its producers.
+pub fn suggestions(image: &Image, reports: &Reports) -> Vec<String> {
+    if !image.learns_partitioners() || reports.values().any(Result::is_err) {
+        return Vec::new();
     }
-    let mut found = Vec::new();
-    for (id, findings) in &topics {
-        if let Some(topic) = image.topic_by_id(*id) {
-            let messages = findings.messages(image, topic);
-            found.extend(messages.map(|why| problem(Reason::KeysMisplaced, &topic.name, why)));
-        }
+    let mut agreeing = BTreeMap::new();
+    for (topic, sampled) in of_nodes(reports).flat_map(|of_node| &of_node.sampled) {
+        let of_topic = agreeing.entry(topic).or_insert(Partitioners::ALL);
+        *of_topic = *of_topic & *sampled;
     }
-    found
+    for (topic, _) in of_nodes(reports).flat_map(|of_node| &of_node.faults) {
+        agreeing.remove(topic);
+    }
+    let suggestions = agreeing.into_iter().filter_map(|(id, sampled)| {
+        let topic = image.topic_by_id(*id)?;
+        let partitioners = (sampled & topic.key_placement.learned).non_empty()?;
+        let name = &topic.name;
+        let is_unprotected = topic.partitioner_setting() == PartitionerSetting::Any
+            && !topic.configs.contains_key(PARTITIONER_SETTING)
+            && !image.is_pulled(name);
+        is_unprotected.then(|| format!(
+            "{name}: the schedule keys fit the partitioner {partitioners}; to refuse cancels that would miss, run chronosctl topic alter {name} -c {PARTITIONER_SETTING}=auto"
+        ))
+    });
+    suggestions.take(SUGGESTIONS_MAX).collect()
 }

@@ -94,7 +94,9 @@ impl Cluster {
         // The search has caught up with a topic that another node has just created.
         let image = self.image();
         let topic = image.topics.get(&request.topic);
-        let rules = topic.map_or((1, true), |topic| placement::rules_of(topic));
+        let rules = topic.map_or(placement::Rules::OF_ONE_PARTITION, |topic| {
+            placement::Rules::of(&image, topic)
+        });
         let partition = placement::place(&mut request, &stored.schedules, rules)?;
         let leader = leader_of(&image, &request.topic, partition).filter(|id| *id != NodeId::NONE);
         self.ask(leader.unwrap_or(self.own_id()), path, request)

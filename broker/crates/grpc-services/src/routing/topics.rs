@@ -33,8 +33,8 @@ impl Cluster {
         let request = call.decode::<pb::ProduceRecordRequest>();
         self.relay(call, |image| {
             let request = request.as_ref()?;
-            let count = image.topics.get(&request.topic)?.partitions.len();
-            leader_of(image, &request.topic, produce::partition_of(request, count))
+            let topic = image.topics.get(&request.topic)?;
+            leader_of(image, &request.topic, produce::partition_of(request, topic))
         })
         .await
     }

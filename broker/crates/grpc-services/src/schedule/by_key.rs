@@ -45,7 +45,7 @@ pub(super) async fn upsert(
     } else {
         Vec::new()
     };
-    let partition = placement::place(&mut request, &stored, placement::rules_of(topic))?;
+    let partition = placement::place(&mut request, &stored, placement::Rules::of(&image, topic))?;
     if !lookup::partition(broker, &topic.name, partition)?
         .config()
         .schedule_enable

@@ -4,7 +4,7 @@ use std::{collections::HashSet, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use common::units::{DueTime, Offset, ScheduleId, TimestampMs, TopicId};
-use data_plane::{Broker, schedule_calls::find_elsewhere};
+use data_plane::{Broker, api::error_code, key_placements::leaders::schedules_elsewhere};
 use kafka_compat::message_ids::MessageIdHash;
 use metadata::Image;
 use parking_lot::Mutex;
@@ -23,7 +23,7 @@ use super::{blocking::blocking, filter::Filter};
 use crate::{
     conversions::{optional_wall_ms, timestamp, to_ms},
     errors::{held_status, invalid, status, unavailable},
-    produce,
+    kafka, produce,
 };
 
 /// So many schedule keys are sought in the other partitions with one call.
@@ -104,6 +104,9 @@ pub(super) async fn respond(
         .collect();
     let problems = std::mem::take(&mut originals.problems);
     let held_elsewhere = held_elsewhere(&broker, &partition, originals.recurring_keys()).await?;
+    if !is_dry_run {
+        teach_topic(&broker, &partition, &originals).await?;
+    }
     let of = Arc::clone(&partition);
     // The copy ends if the client leaves.
     let ended = CancellationToken::new();
@@ -347,6 +350,25 @@ fn latest_due(broker: &Broker) -> i64 {
     broker.now().0.saturating_add(max_delay_ms)
 }
 
+/// Tells the metadata where the schedule keys of the copies lie. They are never refused for that.
+async fn teach_topic(
+    broker: &Broker,
+    partition: &Partition,
+    originals: &Originals,
+) -> Result<(), Status> {
+    let (image, key) = (broker.metadata.image(), partition.key);
+    let count = image
+        .topic_by_id(key.topic)
+        .map_or(1, |topic| topic.partitions.len());
+    let Some(used) = originals.key_use(key.index.unsigned_abs() as usize, count) else {
+        return Ok(());
+    };
+    let noted = broker.metadata.note_key_use((key.topic, count), used).await;
+    noted.map_err(|error| {
+        kafka::error_status(error_code::of_metadata(&error), Some(&error.to_string()))
+    })
+}
+
 /// Returns the keys whose schedules were created again in other partitions.
 async fn held_elsewhere(
     broker: &Broker,
@@ -359,14 +381,11 @@ async fn held_elsewhere(
         .filter(|_| partition.config().checks_partition)
     {
         for keys in keys.chunks(KEYS_PER_SEARCH) {
-            let (keys, failure) = find_elsewhere(broker, topic, partition, keys).await;
-            if let Some(why) = failure {
-                return Err(unavailable(
-                    "PARTITION_OFFLINE",
-                    format!("cannot look for the schedules in the other partitions: {why}"),
-                ));
-            }
-            found.extend(keys.into_keys());
+            let elsewhere = schedules_elsewhere(broker, topic, partition, keys).await;
+            found.extend(elsewhere.map_err(|why| {
+                let why = format!("cannot look for the schedules in the other partitions: {why}");
+                unavailable("PARTITION_OFFLINE", why)
+            })?);
         }
     }
     Ok(found)

@@ -1,7 +1,8 @@
 //! Chooses the record key and the partition of an upsert, so that a schedule key does not get a second schedule in another partition.
 
-use common::partitioner::Partitioner;
-use metadata::Topic;
+use common::partitioner::{Partitioner, PartitionerSetting};
+use data_plane::key_placements::refuses;
+use metadata::{Image, Topic};
 use proto::admin::v1 as pb;
 use settings::topic_config::PARTITION_CHECK;
 use tonic::Status;
@@ -19,21 +20,48 @@ pub(crate) fn search(upsert: &pb::UpsertScheduleRequest) -> pb::GetScheduleReque
     }
 }
 
-/// Returns the number of a topic's partitions, and whether it keeps schedules in the partitions of their record keys.
-pub(crate) fn rules_of(topic: &Topic) -> (usize, bool) {
-    let check = topic.configs.get(PARTITION_CHECK);
-    (
-        topic.partitions.len(),
-        check.is_none_or(|value| value.trim().eq_ignore_ascii_case("true")),
-    )
+/// How a topic places schedules.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Rules {
+    /// The number of partitions.
+    count: usize,
+    partitioner: Partitioner,
+    /// Whether a schedule is refused outside the partition of its record key.
+    is_checked: bool,
 }
 
-/// Sets the record key and the partition of an upsert, and returns the partition. `stored` has the records of its schedule key, and the topic
-/// has `count` partitions. If it `is_checked`, it refuses a schedule outside the partition of its record key.
+impl Rules {
+    pub(crate) const OF_ONE_PARTITION: Self = Self {
+        count: 1,
+        partitioner: Partitioner::Java,
+        is_checked: true,
+    };
+
+    pub(crate) fn of(image: &Image, topic: &Topic) -> Self {
+        let check = topic.configs.get(PARTITION_CHECK);
+        let needs_java = topic.partitioner_setting() == PartitionerSetting::Any
+            && check.is_none_or(|value| value.trim().eq_ignore_ascii_case("true"));
+        Self {
+            count: topic.partitions.len(),
+            partitioner: if needs_java {
+                Partitioner::Java
+            } else {
+                topic.partitioners().choose(Partitioner::Java)
+            },
+            is_checked: needs_java || refuses(image, topic),
+        }
+    }
+}
+
+/// Sets the record key and the partition of an upsert, and returns the partition. `stored` has the records of its schedule key.
 pub(crate) fn place(
     upsert: &mut pb::UpsertScheduleRequest,
     stored: &[pb::Schedule],
-    (count, is_checked): (usize, bool),
+    Rules {
+        count,
+        partitioner,
+        is_checked,
+    }: Rules,
 ) -> Result<i32, Status> {
     let key_of = |held: &pb::Schedule| held.message.as_ref()?.key.clone();
     let fits = |held: &&pb::Schedule| {
@@ -54,7 +82,7 @@ pub(crate) fn place(
     // A one-time record can lie in a partition in which a schedule is refused. So can an ended schedule, if the topic has grown.
     let schedule = replaced.filter(|held| held.recurrence.is_some() && !(held.ended && is_checked));
     let of_schedule = schedule.and_then(|held| Some(held.message.as_ref()?.partition));
-    let of_key = i32::try_from(Partitioner::Java.partition(&key, count)).unwrap_or(0);
+    let of_key = i32::try_from(partitioner.partition(&key, count)).unwrap_or(0);
     let partition = upsert.partition.or(of_schedule).unwrap_or(of_key);
     (upsert.key, upsert.partition) = (Some(key), Some(partition));
     Ok(partition)
@@ -83,7 +111,14 @@ mod tests {
             key: key.map(Into::into),
             ..Default::default()
         };
-        match place(&mut upsert, stored, (count, true)) {
+        match place(
+            &mut upsert,
+            stored,
+            Rules {
+                count,
+                ..Rules::OF_ONE_PARTITION
+            },
+        ) {
             Ok(partition) => format!("{} {partition}", String::from_utf8_lossy(upsert.key())),
             Err(status) => status.message().to_owned(),
         }
@@ -108,7 +143,16 @@ mod tests {
         assert_eq!(placed(Some("abc"), &ended, 10), "abc 7");
         let mut unchecked = pb::UpsertScheduleRequest::default();
         assert_eq!(
-            place(&mut unchecked, &[stored("abc", 2, true)], (10, false)).unwrap(),
+            place(
+                &mut unchecked,
+                &[stored("abc", 2, true)],
+                Rules {
+                    count: 10,
+                    is_checked: false,
+                    ..Rules::OF_ONE_PARTITION
+                }
+            )
+            .unwrap(),
             2
         );
         let both = [stored("ann", 2, true), stored("bob", 3, false)];

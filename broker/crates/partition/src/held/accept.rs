@@ -75,7 +75,7 @@ pub struct Accepted {
     pub duplicates: usize,
     /// The smallest timestamp of the batch's records; `None` if it is unknown.
     pub oldest: Option<i64>,
-    /// What the records have done. It is empty if all are stored at once.
+    /// What the records have done. It has no effects if all are stored at once.
     pub(crate) report: BatchReport,
     /// The duplicates whose originals are held. No limit counts them.
     pub(crate) redirects: Vec<Redirect>,
@@ -266,7 +266,10 @@ pub fn accept(checked: Checked) -> Accepted {
             answer: None,
             duplicates: 0,
             oldest: checked.oldest,
-            report: BatchReport::default(),
+            report: BatchReport {
+                placements: checked.placements,
+                ..BatchReport::default()
+            },
             redirects: Vec::new(),
         };
     };
@@ -294,7 +297,10 @@ pub fn accept(checked: Checked) -> Accepted {
         answer: None,
         duplicates: 0,
         oldest: checked.oldest,
-        report,
+        report: BatchReport {
+            placements: checked.placements,
+            ..report
+        },
         redirects: Vec::new(),
     }
 }

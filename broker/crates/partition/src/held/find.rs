@@ -15,7 +15,10 @@ use parking_lot::MutexGuard;
 use scheduler::{BOOKKEEPING, RunPlaces, Snapshot, StoreError, TimerEntry, TimerKey};
 use storage::{frame::CancelTarget, log::AppendError};
 
-use super::{HeldRecords, HeldState, accept::Accepted, redirects::Redirected, state::refused};
+use super::{
+    HeldRecords, HeldState, accept::Accepted, foreign_cancels::KeyedCancels, redirects::Redirected,
+    state::refused,
+};
 
 /// Fewer records than this are looked up under the partition's lock, which takes less time than a copy of the timer files' index.
 pub(super) const BULK_LOOKUP_MIN: usize = 16;
@@ -34,6 +37,8 @@ pub struct SettledRecords {
     /// The schedule keys of these records.
     replaced_keys: Vec<Bytes>,
     redirected: Redirected,
+    /// See [`BatchReport::foreign_cancel`].
+    foreign_cancel: Option<i32>,
 }
 
 impl SettledRecords {
@@ -51,6 +56,7 @@ impl SettledRecords {
         if report.cancels.is_empty() {
             return;
         }
+        report.foreign_cancel = self.foreign_cancel;
         let ids: HashSet<_> = self.cancelled.iter().map(|entry| entry.key.id).collect();
         let keys: HashSet<_> = self.replaced_keys.iter().collect();
         report.keep_unfound_cancels(|target| match target {
@@ -87,12 +93,16 @@ impl HeldRecords {
         let (cancels, redirected) =
             (self.due_times_of_originals(&accepted.cancels)).map_err(refused)?;
         let keyed = self.find_keyed(&accepted.keys)?;
+        let mut keyed_cancels = KeyedCancels::of(&accepted.report, &redirected);
         let (mut state, places) =
             self.lock_with_places(&[cancels.as_slice(), &keyed.records].concat());
         loop {
             let cancelled = state.locate_all(&cancels, &places)?;
             let replaced = self.waiting_under(&mut state, &accepted.keys, &keyed, &places)?;
             match cancelled.zip(replaced) {
+                Some((cancelled, _)) if keyed_cancels.lacks_any(&cancelled) => {
+                    MutexGuard::unlocked(&mut state, || keyed_cancels.compare(self, cancelled))?;
+                }
                 Some((cancelled, replaced)) => {
                     let (replaced_keys, replaced) = replaced.into_iter().unzip();
                     return Ok((
@@ -102,6 +112,7 @@ impl HeldRecords {
                             replaced,
                             replaced_keys,
                             redirected,
+                            foreign_cancel: keyed_cancels.first_foreign,
                         },
                     ));
                 }

@@ -30,6 +30,7 @@ mod due_times;
 mod error;
 mod find;
 pub mod firing_order;
+mod foreign_cancels;
 pub mod frames;
 mod hand;
 pub mod hold_cache;
@@ -38,6 +39,7 @@ mod invariants;
 pub mod key_index;
 mod key_rollback;
 mod key_sweep;
+mod keys_in_use;
 mod latest_due;
 pub(crate) mod own_unit;
 pub mod read;
@@ -65,6 +67,7 @@ pub use self::{
     copying::CopyingForward,
     error::{HeldError, RecoveryError},
     find::SettledRecords,
+    keys_in_use::KeysInUse,
     records::HeldRecords,
     recovery::prepare,
     size::Backlog,

@@ -74,6 +74,17 @@ impl HeldRecords {
         }
     }
 
+    /// Returns the held records with these ids, and follows no redirect. Blocks on the disk.
+    pub fn find_all(&self, ids: &[ScheduleId]) -> Result<Vec<HeldRecord>, HeldError> {
+        let (mut loader, mut found) = (Loader::new(self), Vec::new());
+        for (id, hold_due) in self.due_times(ids)? {
+            if let Some(entry) = self.locate(id, hold_due)? {
+                found.extend(loader.load_if_whole(&entry)?);
+            }
+        }
+        Ok(found)
+    }
+
     /// Returns a held record, or the offset at which it was delivered. Blocks on the disk.
     pub fn get(&self, id: ScheduleId) -> Result<Held, HeldError> {
         let (id, hold_due) = self.original(id)?;

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use common::units::{DueTime, Offset, ScheduleId, TimestampMs};
 use parking_lot::MutexGuard;
 use scheduler::{RunPlaces, TimerEntry};
-use storage::{kv::KvError, log::AppendError};
+use storage::{frame::CancelTarget, kv::KvError, log::AppendError};
 
 use super::{
     HeldError, HeldRecords, HeldState,
@@ -185,6 +185,13 @@ impl HeldRecords {
         }
         let timer = self.timer_of_key(key)?;
         Ok(check_decided(&self.lock(), key, timer.as_ref()).is_err())
+    }
+
+    /// Returns whether an open transaction holds a record with a schedule key.
+    pub fn holds_key_in_transaction(&self, key: &Bytes) -> bool {
+        let (state, target) = (self.lock(), CancelTarget::Key(key.clone()));
+        let mut commands = state.commands.for_target(&target);
+        commands.any(|(_, command)| command.held_successor().is_some())
     }
 
     /// Returns up to `max` schedule keys from `from` on, sorted. Some may have no held record any more. Blocks on the disk.

@@ -12,7 +12,10 @@ use common::{
     blocking,
     units::{Offset, PartitionKey, TimestampMs},
 };
-use kafka_compat::message_ids::{IdSet, MessageId, MessageIdHash};
+use kafka_compat::{
+    message_ids::{IdSet, MessageId, MessageIdHash},
+    records::BatchReport,
+};
 use parking_lot::Mutex;
 use replication::lacking_ids::Lack;
 use storage::{
@@ -115,6 +118,9 @@ pub enum NotAppended {
     /// No more message ids can be kept in memory.
     #[error("too many message ids are in memory")]
     Crowded(Crowded),
+    /// The caller has not admitted the batch with this report.
+    #[error("the batch is not admitted")]
+    NotAdmitted(Box<BatchReport>),
 }
 
 impl Dedup {
@@ -465,6 +471,19 @@ impl Partition {
     /// Waits until no ids are written to the index.
     pub fn wait_for_flush(&self) {
         drop(self.dedup.index.running.lock());
+    }
+
+    /// Returns whether a message id is within the window, or in an open transaction. Blocks on the disk.
+    pub fn remembers_ids(&self, now: TimestampMs) -> Result<bool, KvError> {
+        let window_ms = self.dedup_window_ms();
+        let counts = |taken: &Taken| taken.counts(now.0, window_ms);
+        let recent = self.dedup.recent.lock();
+        if recent.open_len() > 0 || recent.has_any(counts) {
+            return Ok(true);
+        }
+        let owner = recent.owner;
+        drop(recent);
+        self.dedup.index.has_any(owner, counts)
     }
 
     /// Returns the number and size of the partition's message ids.

@@ -254,6 +254,23 @@ impl MessageIdIndex {
         Ok(Stored { taken, generation })
     }
 
+    /// Returns whether the record of one of an owner's ids `fits`. Blocks on the disk.
+    pub fn has_any(
+        &self,
+        owner: Option<Owner>,
+        fits: impl Fn(&Taken) -> bool,
+    ) -> Result<bool, KvError> {
+        let (Some(owner), Some(store)) = (owner, self.store.read().clone()) else {
+            return Ok(false);
+        };
+        let mut found = false;
+        store.for_each_from(owner, 0, &mut |of, _, value| {
+            found = of == owner && fits(&Taken::from_value(value));
+            of == owner && !found
+        })?;
+        Ok(found)
+    }
+
     /// Returns an error if so many more ids cannot be kept in memory.
     pub fn has_space(&self, ids: usize, of_transaction: bool) -> Result<(), Crowded> {
         let more = ids as u64;

@@ -172,6 +172,12 @@ impl RecentIds {
             .any(|taken| taken.offset < end)
     }
 
+    /// Returns whether the record of an id in memory `fits`.
+    pub fn has_any(&self, fits: impl Fn(&Taken) -> bool) -> bool {
+        let leaving = self.leaving.iter().flat_map(|ids| ids.values());
+        self.ids.values().chain(leaving).any(fits)
+    }
+
     /// Returns the state of an id, and whether it is free only because its record is older than the window. `stored` is the id's entry in
     /// the index.
     pub fn seen(

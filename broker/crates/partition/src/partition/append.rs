@@ -12,6 +12,7 @@ use crate::{
     held_log,
     leadership::AppendedUnit,
     message_ids::dedup::{NotAppended, Once},
+    produce::Admits,
 };
 
 impl Partition {
@@ -24,7 +25,7 @@ impl Partition {
         once: Option<&Once<'_>>,
         now: TimestampMs,
     ) -> Result<AppendedUnit, NotAppended> {
-        let (appended, _) = self.append_with_report(accepted, origin, once, now)?;
+        let (appended, _) = self.append_with_report(accepted, (origin, &|_| true), once, now)?;
         Ok(appended)
     }
 
@@ -32,7 +33,7 @@ impl Partition {
     pub(crate) fn append_with_report(
         &self,
         mut accepted: Accepted,
-        origin: Origin,
+        (origin, admits): (Origin, Admits<'_>),
         once: Option<&Once<'_>>,
         now: TimestampMs,
     ) -> Result<(AppendedUnit, BatchReport), NotAppended> {
@@ -49,6 +50,9 @@ impl Partition {
             return Err(NotAppended::Undecided);
         }
         let changes = held.changes_of(&mut accepted, &found);
+        if !admits(&accepted.report) && is_new(&accepted) {
+            return Err(NotAppended::NotAdmitted(Box::new(accepted.report)));
+        }
         if transaction.is_some_and(|producer| held.has_too_many_commands(producer, &changes))
             && is_new(&accepted)
         {

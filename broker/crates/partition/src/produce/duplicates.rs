@@ -7,7 +7,9 @@ use common::{
     effect::Effect,
     units::{Offset, ScheduleId, TimestampMs},
 };
-use kafka_compat::records::{self, BatchReport, Checked, HeldBatch, MessageIds, Refusal};
+use kafka_compat::records::{
+    self, BatchReport, Checked, HeldBatch, MessageIds, Placements, Refusal,
+};
 use storage::{batch::BatchView, log::AppendError};
 use tokio::time::Instant;
 
@@ -33,12 +35,13 @@ impl ProducedBatch<'_> {
             held,
             ids,
             oldest,
+            placements,
             ..
         } = checked;
         let (partition, header) = (self.partition, batch.header);
         let count = header.records_count;
         let producer_id = header.is_transactional().then_some(header.producer_id);
-        let mut whole = Some((batch, held));
+        let mut whole = Some((batch, held, placements));
         let mut is_first = true;
         loop {
             // Subscribes before the lookup, so that no end of a transaction is missed.
@@ -96,9 +99,9 @@ impl ProducedBatch<'_> {
                     count_copies();
                     return Ok(Some(appended));
                 }
-                Attempt::Full(error) if !is_first => return Err(error),
-                // A batch that is too large may fit without its duplicates.
-                Attempt::Full(_) | Attempt::Outdated => {}
+                Attempt::Refused(error) if !is_first => return Err(error),
+                // The batch may pass without its duplicates.
+                Attempt::Refused(_) | Attempt::Outdated => {}
                 Attempt::Undecided => return self.wait_for_end(ended, deadline).await,
             }
             is_first = false;
@@ -171,13 +174,13 @@ impl ProducedBatch<'_> {
     /// Returns the batch without duplicates. If there are none, this is the checked batch, unless it was already used.
     fn without(
         &self,
-        whole: &mut Option<(BatchView, Option<HeldBatch>)>,
+        whole: &mut Option<(BatchView, Option<HeldBatch>, Placements)>,
         ids: &MessageIds,
         found: &IdLookup,
     ) -> Result<Accepted, Refusal> {
         let places: Vec<i32> = found.duplicates.iter().map(|(place, _)| *place).collect();
         if places.is_empty()
-            && let Some((batch, held)) = whole.take()
+            && let Some((batch, held, placements)) = whole.take()
         {
             return Ok(accept::accept(Checked {
                 batch,
@@ -185,6 +188,7 @@ impl ProducedBatch<'_> {
                 ids: MessageIds::default(),
                 oldest: None,
                 overdue: Vec::new(),
+                placements,
             }));
         }
         let mut accepted = accept::accept(records::leave_out(ids, &places, self.rules)?);

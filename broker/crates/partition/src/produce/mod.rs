@@ -26,8 +26,11 @@ use crate::{
 /// The fire loop need not learn at once of records that are due later than this from now.
 const LAZY_WAKE_DELAY_MS_MIN: i64 = 1_000;
 
+/// Decides whether a batch may be appended. It is called while the partition is locked, and when the cancels that find nothing are known.
+pub type Admits<'a> = &'a (dyn Fn(&BatchReport) -> bool + Sync);
+
 /// Where and how a producer's batch is appended.
-#[derive(Debug)]
+#[expect(missing_debug_implementations, reason = "it has a closure")]
 pub struct ProducedBatch<'a> {
     /// The partitions of this node.
     pub registry: &'a Registry,
@@ -37,6 +40,8 @@ pub struct ProducedBatch<'a> {
     pub config: &'a TopicConfig,
     /// The rules for the records.
     pub rules: &'a RecordRules,
+    /// The check of the partitions that the producer has chosen.
+    pub admits: Admits<'a>,
     /// The proof that the coordinator knows this partition of the batch's transaction.
     pub guard: Option<Guard>,
     /// Whether the producer waits for all replicas.
@@ -60,7 +65,7 @@ pub struct AppendedBatch {
     pub timers_changed: Option<Urgency>,
     /// The number of duplicates that were left out.
     pub duplicates: usize,
-    /// What the records have done; empty if all are stored at once. Its cancels are those that have found nothing.
+    /// What the records have done. Its cancels are those that have found nothing.
     pub report: BatchReport,
 }
 
@@ -79,6 +84,8 @@ pub enum ProduceError {
     UndecidedCommands,
     /// No more message ids can be kept in memory.
     TooManyIds,
+    /// [`ProducedBatch::admits`] has not admitted the batch with this report.
+    NotAdmitted(Box<BatchReport>),
 }
 
 impl From<AppendError> for ProduceError {
@@ -96,8 +103,8 @@ impl From<Refusal> for ProduceError {
 /// The result of one attempt to append.
 enum Attempt {
     Appended(AppendedBatch),
-    /// The batch exceeds a limit of the topic or the disk's reserve.
-    Full(ProduceError),
+    /// The batch exceeds a limit of the topic or the disk's reserve, or is not admitted.
+    Refused(ProduceError),
     /// The lookup of the message ids is outdated.
     Outdated,
     /// An open transaction has one of the message ids or schedule keys.
@@ -109,7 +116,7 @@ impl Attempt {
     fn into_result(self) -> Result<AppendedBatch, ProduceError> {
         match self {
             Self::Appended(appended) => Ok(appended),
-            Self::Full(error) => Err(error),
+            Self::Refused(error) => Err(error),
             Self::Outdated | Self::Undecided => Err(ProduceError::Undecided),
         }
     }
@@ -237,7 +244,7 @@ impl ProducedBatch<'_> {
         if let Some(error) = self.lacks_space(&accepted)?
             && !self.partition.log().has(accepted.original())
         {
-            return Ok(Attempt::Full(error));
+            return Ok(Attempt::Refused(error));
         }
         let (held, duplicates) = (accepted.held(), accepted.duplicates);
         let changes_timers =
@@ -251,7 +258,7 @@ impl ProducedBatch<'_> {
         let origin = Origin::Client { guard: self.guard };
         match self
             .partition
-            .append_with_report(accepted, origin, once, self.now)
+            .append_with_report(accepted, (origin, self.admits), once, self.now)
         {
             Ok((unit, report)) => Ok(Attempt::Appended(AppendedBatch {
                 unit,
@@ -263,6 +270,9 @@ impl ProducedBatch<'_> {
             })),
             Err(NotAppended::Changed) => Ok(Attempt::Outdated),
             Err(NotAppended::Undecided) => Ok(Attempt::Undecided),
+            Err(NotAppended::NotAdmitted(report)) => {
+                Ok(Attempt::Refused(ProduceError::NotAdmitted(report)))
+            }
             Err(error @ NotAppended::TooManyCommands) => {
                 Err(ProduceError::Limit(error.to_string()))
             }

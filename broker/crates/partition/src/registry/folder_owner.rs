@@ -149,6 +149,7 @@ mod tests {
             Arc::new(Topic {
                 forgot_ended: None,
                 grown_ms: None,
+                key_placement: metadata::KeyPlacement::default(),
                 header_version: metadata::HeaderVersion::FIRST,
                 name: name.into(),
                 id: TopicId::from_u128(partitions as u128),

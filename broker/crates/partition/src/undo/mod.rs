@@ -12,6 +12,7 @@ mod record;
 use std::collections::{HashMap, HashSet};
 
 use bytes::Bytes;
+use common::key_use::KeyUse;
 use common::units::{Offset, ScheduleId, TimestampMs, TopicId};
 use kafka_compat::message_ids::MessageIdHash;
 use storage::log::{AppendError, Unit};
@@ -141,6 +142,19 @@ impl Originals {
         for original in &mut self.records {
             original.keeps_id = owners.contains(&original.held.id);
         }
+    }
+
+    /// Returns how the records use schedule keys in partition `index` of `count`; `None` if none has one.
+    pub fn key_use(&self, index: usize, count: usize) -> Option<KeyUse> {
+        let uses = self.records.iter().filter_map(|Original { held, .. }| {
+            Some(KeyUse::of_held(
+                held.record.key.as_deref(),
+                held.schedule_key()?,
+                index,
+                count,
+            ))
+        });
+        uses.reduce(KeyUse::merge)
     }
 
     /// Returns the keys of the recurring schedules.

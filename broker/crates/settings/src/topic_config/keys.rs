@@ -66,7 +66,7 @@ const I32: i64 = i32::MAX as i64;
 const I64: i64 = i64::MAX;
 
 /// All topic settings, sorted by name.
-pub(super) const TOPIC_KEYS: [Key; 48] = [
+pub(super) const TOPIC_KEYS: [Key; 49] = [
     acts(
         super::COPIED_HEADERS,
         Kind::OneOf(&["ignore", "obey"]),
@@ -137,13 +137,19 @@ pub(super) const TOPIC_KEYS: [Key; 48] = [
         super::PARTITION_CHECK,
         Kind::Bool,
         Value("true"),
-        "Refuse a schedule that is not in the partition of its record key, and refuse more partitions while there are schedules. Both could let a schedule exist twice.",
+        "Refuse more partitions while the topic holds schedule keys or remembers message ids of producers. With chronos.schedule.partitioner=any, also refuse a schedule outside the partition that Java's partitioner chooses, and report producers that place their keys in different ways.",
     ),
     acts(
-        super::PARTITIONER,
-        Kind::OneOf(&["any", "java"]),
-        Value("any"),
-        "With java, a record or cancel with a schedule key is refused outside the partition that Java's partitioner chooses for its record key. With any, and in the topic of a pull job, such a record is accepted, and the health check reports producers that disagree.",
+        common::partitioner::PARTITIONER_SETTING,
+        Kind::OneOf(&["auto", "java", "librdkafka", "sarama", "any"]),
+        Value("auto"),
+        "The partitioner of the producers that set schedule keys. With auto, the topic learns it from their records. A record or cancel that could miss the record of its key is refused, and so is a message id without a record key. With any, and in the topic of a pull job, such a record is accepted, and the health check reports it. After an upgrade, existing topics have the default any.",
+    ),
+    acts(
+        common::partitioner::LEARNED_SETTING,
+        Kind::ListOf(&["java", "librdkafka", "sarama"]),
+        Value("java,librdkafka,sarama"),
+        "The partitioners that agree with all schedule keys of the topic so far. The node narrows this list by itself. You can reset or set it while the topic holds no schedule key.",
     ),
     acts(
         "cleanup.policy",

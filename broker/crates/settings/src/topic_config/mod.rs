@@ -7,6 +7,7 @@ mod keys;
 
 use std::collections::BTreeMap;
 
+pub use common::partitioner::PARTITION_CHECK;
 use common::record_defaults::{self, DELAY_SETTING, KEY_SETTING, RecordDefaults};
 
 use self::keys::{Fallback, Key, Support, TOPIC_KEYS};
@@ -16,10 +17,6 @@ use crate::{Config, ConfigEntry, Kind, Synonym, earlier_value, find_key, source,
 pub const SCHEDULE_ENABLE: &str = "chronos.schedule.enable";
 /// The setting that limits the deliveries of held records.
 pub const MAX_DELIVERIES: &str = "chronos.schedule.max.deliveries.per.second";
-/// The setting that keeps a schedule in one partition.
-pub const PARTITION_CHECK: &str = "chronos.schedule.partition.check";
-/// The setting that keeps each schedule key in one partition.
-pub const PARTITIONER: &str = "chronos.schedule.partitioner";
 /// The setting that decides whether a schedule that has ended starts again when it is resent.
 pub const ENDED_SCHEDULES: &str = "chronos.schedule.ended";
 

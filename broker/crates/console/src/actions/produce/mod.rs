@@ -100,7 +100,7 @@ pub(super) async fn plan(visit: &Visit) -> Result<Plan> {
             " and " (counted(request.headers.len(), "header")) "."
         }
         (fields::left_out(&source.map_or_default(|source| source.left_out.join(", "))))
-        (placement::explain(visit, &request, partition, topic.partition_count).await)
+        (placement::explain(&request, partition, topic.partition_count))
         (replaced.explain(visit, &new).await)
         @if !replaced.cancels() { (when(visit, &new, &checked, at)) }
     };

@@ -1,5 +1,6 @@
 //! Chooses the partition of a produced record, and says why.
 
+use common::partitioner::Partitioner;
 use maud::{Markup, html};
 use proto::admin::v1 as pb;
 
@@ -30,35 +31,17 @@ pub(super) fn follow_source(
 }
 
 /// Says where producers put the key of a record, in a topic with `count` partitions.
-pub(super) async fn explain(
-    visit: &Visit,
-    request: &pb::ProduceRecordRequest,
-    partition: i32,
-    count: i32,
-) -> Markup {
-    let mut by_key = None;
-    if let Some(key) = request.key.as_ref().filter(|_| count > 1) {
-        let plain = pb::ProduceRecordRequest {
-            partition: None,
-            headers: Vec::new(),
-            dry_run: true,
-            ..request.clone()
-        };
-        let mut crc = flate2::Crc::new();
-        crc.update(key);
-        // The other partition can be offline.
-        let of_java = visit
-            .api
-            .topics()
-            .produce_record(plain)
-            .await
-            .ok()
-            .map(|found| found.get_ref().partition);
-        by_key = of_java.map(|of_java| [of_java, (crc.sum() % count.unsigned_abs()).cast_signed()]);
-    }
+pub(super) fn explain(request: &pb::ProduceRecordRequest, partition: i32, count: i32) -> Markup {
+    let (partition, count) = (
+        partition.unsigned_abs() as usize,
+        count.unsigned_abs() as usize,
+    );
+    let key = request.key.as_ref().filter(|_| count > 1);
+    let by_key = key
+        .map(|key| [Partitioner::Java, Partitioner::Librdkafka].map(|it| it.partition(key, count)));
     html! {
         @if let Some([of_java, of_librdkafka]) = by_key { p.notice.warning[of_java != partition || of_librdkafka != partition] {
-            "By default, Java's clients and this form put this key into partition " (of_java) ", and librdkafka into partition " (of_librdkafka)
+            "By default, Java's clients put this key into partition " (of_java) ", and librdkafka into partition " (of_librdkafka)
             ". Records of a key keep their order only within one partition."
         } }
     }

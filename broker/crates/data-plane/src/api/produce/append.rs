@@ -4,6 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use common::{
     effect::{self, Effect},
+    partitioner::PartitionerSetting,
     units::{DueTime, PartitionKey, TimestampMs},
 };
 use kafka_compat::{
@@ -15,7 +16,7 @@ use kafka_compat::{
     },
     record_headers::Arrival,
     records::{
-        Checked, CheckedKeys, HeldOverdue, RecordRules, Refusal, ScheduleRules, check_produce,
+        BatchReport, Checked, HeldOverdue, RecordRules, Refusal, ScheduleRules, check_produce,
     },
 };
 use metadata::{PartitionState, Topic};
@@ -33,9 +34,9 @@ use super::{
         error_code::{self, Kafka},
         lookup,
     },
-    ACKS_ALL, Outcome, SYNC_TIMEOUT,
+    ACKS_ALL, Outcome, OwnBatch, SYNC_TIMEOUT,
 };
-use crate::{Broker, key_placements::is_checked};
+use crate::{Broker, key_placements::Admission};
 
 /// A batch that waits beyond its deadline checks so often whether this node still leads its partition.
 const LEADER_CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -51,6 +52,8 @@ pub(super) struct Request<'a> {
     pub(super) may_set_aside: bool,
     /// Whether the response has the [effect] of each record.
     pub(super) wants_effects: bool,
+    /// See [`ScheduleRules::places_keyless`].
+    pub(super) places_keyless: bool,
     /// How long the request may wait until a partition is open, or until it is known whether a record is a duplicate.
     pub(super) deadline: Instant,
     /// Cancelled if the client closes its connection; `None` if it waits for no response there.
@@ -59,12 +62,13 @@ pub(super) struct Request<'a> {
 
 impl<'a> Request<'a> {
     /// Returns the request for a batch of a gRPC client.
-    pub(super) fn of_grpc(broker: &'a Broker) -> Self {
+    pub(super) fn of_grpc(broker: &'a Broker, places_keyless: bool) -> Self {
         Self {
             broker,
             client_id: "gRPC",
             version: i16::MAX,
             wants_effects: true,
+            places_keyless,
             acks: ACKS_ALL,
             may_set_aside: false,
             deadline: Instant::now() + SYNC_TIMEOUT,
@@ -78,11 +82,20 @@ pub fn check(
     broker: &Broker,
     topic: &Topic,
     partition: &Partition,
-    batch: bytes::Bytes,
+    batch: OwnBatch,
 ) -> Result<Checked, Refusal> {
-    let (request, config) = (Request::of_grpc(broker), partition.config());
+    let (request, config) = (
+        Request::of_grpc(broker, batch.places_keyless),
+        partition.config(),
+    );
     let rules = rules(request, (topic, partition), &config, broker.clock.bounds());
-    check_produce(Some(batch), &rules)
+    let checked = check_produce(Some(batch.bytes), &rules)?;
+    let report = BatchReport {
+        placements: checked.placements.clone(),
+        ..BatchReport::default()
+    };
+    Admission::new(broker, request.client_id, partition.key).check(&report)?;
+    Ok(checked)
 }
 
 pub(super) async fn append(
@@ -137,12 +150,6 @@ pub(super) async fn append(
                 if let Some(urgency) = appended.timers_changed {
                     broker.fire.watch_with(&partition, urgency);
                 }
-                broker.key_placements.note(
-                    &broker.metadata,
-                    (topic, index),
-                    request.client_id,
-                    &appended.report,
-                );
             }
             let mut answer = PartitionProduceResponse::default()
                 .with_index(index)
@@ -209,19 +216,37 @@ async fn append_records(
     (records, guard): (Option<bytes::Bytes>, Option<Guard>),
 ) -> (TimestampMs, Result<AppendedBatch, ProduceError>) {
     let (broker, mut deadline) = (request.broker, request.deadline);
+    let mut admission = Admission::new(broker, request.client_id, partition.key);
+    let mut newer = None;
     loop {
-        let time = broker.clock.bounds();
+        let (time, topic) = (broker.clock.bounds(), newer.as_deref().unwrap_or(topic));
+        let partitions = topic.partitions.len();
         let batch = ProducedBatch {
             registry: &broker.registry,
             partition,
             config,
             rules: &rules(request, (topic, partition), config, time),
+            admits: &|report| admission.admits(report, partitions),
             guard,
             acks_all: request.acks == ACKS_ALL,
             now: time.latest,
             hung_up: request.hung_up,
         };
         match batch.append(records.clone(), deadline).await.transpose() {
+            Some(Err(ProduceError::NotAdmitted(report))) => {
+                // The box keeps the future of all other batches small.
+                let advanced = Box::pin(admission.advance((&report, partitions), deadline));
+                if let Err(refusal) = advanced.await {
+                    return (time.latest, Err(refusal.into()));
+                }
+                newer = broker.metadata.image().topic_by_id(topic.id).cloned();
+            }
+            Some(Ok(appended)) => {
+                if appended.unit.duplicate_of.is_none() {
+                    admission.report(&appended.report, config.checks_partition);
+                }
+                return (time.latest, Ok(appended));
+            }
             Some(Err(ProduceError::UndecidedCommands))
                 if keeps_waiting(request, (topic, partition), records.as_deref()) =>
             {
@@ -283,9 +308,10 @@ fn is_temporary(error: &ProduceError) -> bool {
         ProduceError::Records(refusal) => refusal.is_retriable(),
         ProduceError::Log(AppendError::SequenceGap { .. }) | ProduceError::Limit(_) => false,
         ProduceError::Log(error) => error_code::of_append(error).is_retriable(),
-        ProduceError::Undecided | ProduceError::UndecidedCommands | ProduceError::TooManyIds => {
-            true
-        }
+        ProduceError::Undecided
+        | ProduceError::UndecidedCommands
+        | ProduceError::TooManyIds
+        | ProduceError::NotAdmitted(_) => true,
     }
 }
 
@@ -324,6 +350,7 @@ fn refused_by(partition: &Partition, index: i32, error: ProduceError) -> Outcome
             outcome
         }
         ProduceError::TooManyIds => Outcome::error(index, Kafka::KafkaStorageError),
+        ProduceError::NotAdmitted(_) => Outcome::error(index, Kafka::NotEnoughReplicas),
     }
 }
 
@@ -357,13 +384,9 @@ fn rules(
             partition_count: topic.partitions.len(),
             pulled_since_ms: partition.inbox_wait().pulled_since_ms(),
             defaults: config.record_defaults,
-            checked: if is_checked(&request.broker.metadata.image(), topic) {
-                CheckedKeys::All
-            } else if config.checks_partition {
-                CheckedKeys::OfSchedules
-            } else {
-                CheckedKeys::None
-            },
+            schedules_need_java: config.checks_partition
+                && topic.partitioner_setting() == PartitionerSetting::Any,
+            places_keyless: request.places_keyless,
         }),
         headers,
         message_ids: partition.id_hash(),

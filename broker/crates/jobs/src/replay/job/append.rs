@@ -11,10 +11,11 @@ use std::{
 
 use common::{
     blocking::{lock_in_place, run_in_place},
+    key_use::KeyUse,
     units::{Offset, PartitionKey, TimestampMs},
 };
 use kafka_compat::{
-    record_headers::{Arrival, HeaderRules},
+    record_headers::{Arrival, HeaderRules, SCHEDULE_KEY},
     records::{self, Checked, RecordRules, Refusal},
 };
 use metadata::Image;
@@ -127,6 +128,7 @@ impl Partitions {
         if context.registry.lacks_space(context.clock.wall()) {
             return Err(JobError::Passing("the disk is nearly full".to_owned()));
         }
+        teach_topic(key, &records, context).await?;
         let appended = run_in_place(|| {
             let append = || append(&partition, &request, records, context);
             self.sessions
@@ -135,6 +137,36 @@ impl Partitions {
         self.committed(&partition, appended).await?;
         Ok(appended.offset.0)
     }
+}
+
+/// Tells the metadata where the schedule keys of the copies lie. They are never refused for that.
+async fn teach_topic(
+    key: PartitionKey,
+    records: &[Replayed],
+    context: &JobContext,
+) -> Result<(), JobError> {
+    let image = context.metadata.image();
+    let count = image
+        .topic_by_id(key.topic)
+        .map_or(1, |topic| topic.partitions.len());
+    let uses = records.iter().filter_map(|Replayed { record, .. }| {
+        let schedule_key = record.last_header(SCHEDULE_KEY)?.as_deref()?;
+        let index = key.index.unsigned_abs() as usize;
+        Some(KeyUse::of_held(
+            record.key.as_deref(),
+            schedule_key,
+            index,
+            count,
+        ))
+    });
+    let Some(used) = uses.reduce(KeyUse::merge) else {
+        return Ok(());
+    };
+    let noted = context
+        .metadata
+        .note_key_use((key.topic, count), used)
+        .await;
+    noted.map_err(|error| JobError::Passing(error.to_string()))
 }
 
 /// Appends the records of each producer. Returns the end of the last one.

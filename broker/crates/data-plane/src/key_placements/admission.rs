@@ -1,0 +1,202 @@
+//! Takes the steps that the rules require for one batch.
+
+use std::time::Duration;
+
+use common::{Retry, effect::Effect, key_use::KeyUse, units::PartitionKey};
+use kafka_compat::records::{BatchReport, Cancel, Refusal};
+use metadata::MetadataError;
+use tokio::{
+    sync::Mutex,
+    time::{Instant, timeout_at},
+};
+
+use super::{
+    fault::{Fault, shown_id},
+    leaders::{self, Sought},
+    rules::{self, Progress, Rules, Step},
+};
+use crate::Broker;
+
+/// A note may take this long, even if its request has a shorter timeout.
+const NOTE_TIMEOUT_MIN: Duration = Duration::from_secs(5);
+const NOTE_RETRY_EVERY: Duration = Duration::from_millis(100);
+
+/// Locks that let one batch of a topic propose a note, while the others wait for its result. Several topics share a lock.
+#[derive(Debug, Default)]
+pub struct NoteTurns([Mutex<()>; 32]);
+
+/// The way of one batch into its partition.
+#[derive(Debug)]
+pub(crate) struct Admission<'a> {
+    broker: &'a Broker,
+    client_id: &'a str,
+    partition: PartitionKey,
+    progress: Progress,
+    /// Whether each other partition has said that it lacks the records of the cancels.
+    is_search_complete: bool,
+}
+
+/// Returns whether a batch has no schedule key, cancel or message id.
+fn is_plain(report: &BatchReport) -> bool {
+    report.placements.key_use().is_none()
+        && report.cancels.is_empty()
+        && report.foreign_cancel.is_none()
+}
+
+impl<'a> Admission<'a> {
+    pub(crate) fn new(broker: &'a Broker, client_id: &'a str, partition: PartitionKey) -> Self {
+        Self {
+            broker,
+            client_id,
+            partition,
+            progress: Progress::default(),
+            is_search_complete: false,
+        }
+    }
+
+    /// Returns the current rules; `None` if none concerns the batch, or the topic is deleted.
+    fn rules(&self, report: &BatchReport) -> Option<Rules> {
+        if is_plain(report) {
+            return None;
+        }
+        let image = self.broker.metadata.image();
+        let topic = image.topic_by_id(self.partition.topic)?;
+        Some(Rules::of(&image, topic, self.broker.now()))
+    }
+
+    /// Returns whether a batch may be appended now. Its report was made for a topic with so many `partitions`.
+    pub(crate) fn admits(&self, report: &BatchReport, partitions: usize) -> bool {
+        self.rules(report).is_none_or(|rules| {
+            rules.partitions == partitions && rules.next_step(report, self.progress) == Step::Append
+        })
+    }
+
+    /// Returns the refusal that a batch gets without any search.
+    pub(crate) fn check(&self, report: &BatchReport) -> Result<(), Refusal> {
+        match self
+            .rules(report)
+            .map(|rules| rules.next_step(report, self.progress))
+        {
+            Some(Step::Refuse(record, fault)) => Err(self.refusal(record, fault)),
+            _ => Ok(()),
+        }
+    }
+
+    /// Takes the next step for a batch that was not admitted. Unless that is a refusal, the caller checks the batch anew.
+    pub(crate) async fn advance(
+        &mut self,
+        (report, partitions): (&BatchReport, usize),
+        deadline: Instant,
+    ) -> Result<(), Refusal> {
+        let Some(rules) = self.rules(report).filter(|it| it.partitions == partitions) else {
+            return Ok(());
+        };
+        match rules.next_step(report, self.progress) {
+            Step::Append => Ok(()),
+            Step::Refuse(record, fault) => Err(self.refusal(record, fault)),
+            Step::Search => self.search(rules.sought(report).collect()).await,
+            Step::Note(used) => match self.note(partitions, used, deadline).await {
+                Ok(()) => Ok(()),
+                // Cancels free space, so they pass on a full disk.
+                Err(Some(MetadataError::StorageFull)) if report.count(Effect::Held) == 0 => {
+                    self.go_unnoted()
+                }
+                Err(_) if !rules.refuses || partitions == 1 => self.go_unnoted(),
+                Err(error) => Err(Refusal::retriable(format!(
+                    "cannot note the partitioner of the topic: {}",
+                    error.map_or_else(
+                        || "the controller does not respond".to_owned(),
+                        |it| it.to_string()
+                    )
+                ))),
+            },
+        }
+    }
+
+    #[expect(clippy::unnecessary_wraps, reason = "it is one result of a step")]
+    fn go_unnoted(&mut self) -> Result<(), Refusal> {
+        self.progress.goes_unnoted = true;
+        Ok(())
+    }
+
+    fn refusal(&self, record: i32, fault: Fault) -> Refusal {
+        let why = fault.refusal(&shown_id(self.client_id), self.partition.index);
+        Refusal::invalid_record(record, why)
+    }
+
+    /// Fails if another partition holds the record of one of these cancels.
+    async fn search(&mut self, cancels: Vec<&Cancel>) -> Result<(), Refusal> {
+        let sought: Vec<_> = cancels.iter().copied().map(Sought::of).collect();
+        let search = leaders::find_cancelled(
+            self.broker,
+            (self.partition.topic, Some(self.partition.index)),
+            &sought,
+        )
+        .await;
+        self.progress.has_searched = true;
+        self.is_search_complete = search.is_complete;
+        let found = search.found.iter().min_by_key(|found| found.place);
+        match found.and_then(|found| Some((cancels.get(found.place)?, found.partition))) {
+            Some((cancel, held_in)) => {
+                Err(self.refusal(cancel.offset_delta, Fault::HeldElsewhere(held_in)))
+            }
+            None => Ok(()),
+        }
+    }
+
+    /// Adds facts to the metadata. The error is `None` after a timeout.
+    async fn note(
+        &self,
+        partitions: usize,
+        used: KeyUse,
+        deadline: Instant,
+    ) -> Result<(), Option<MetadataError>> {
+        let (topic, turns) = (self.partition.topic, &self.broker.note_turns.0);
+        let noting = async {
+            let _turn = match turns.get(topic.as_u128() as usize % turns.len()) {
+                Some(turn) => Some(turn.lock().await),
+                None => None,
+            };
+            // A retriable error would let later batches of the producer overtake this one, so a change of the controller causes none.
+            let mut retry = Retry::every(NOTE_RETRY_EVERY).within(NOTE_TIMEOUT_MIN);
+            loop {
+                match self
+                    .broker
+                    .metadata
+                    .note_key_use((topic, partitions), used)
+                    .await
+                {
+                    Err(MetadataError::NotAgreed(_)) if retry.pause().await => {}
+                    result => return result,
+                }
+            }
+        };
+        let deadline = deadline.max(Instant::now() + NOTE_TIMEOUT_MIN);
+        timeout_at(deadline, noting)
+            .await
+            .or(Err(None))?
+            .map_err(Some)
+    }
+
+    /// Keeps the faults of an appended batch for the health check. `checks_partition` is the setting `chronos.schedule.partition.check`.
+    pub(crate) fn report(&self, report: &BatchReport, checks_partition: bool) {
+        let Some(rules) = self.rules(report) else {
+            return;
+        };
+        let (findings, image) = (&self.broker.key_findings, self.broker.metadata.image());
+        let Some(topic) = image.topic_by_id(self.partition.topic) else {
+            return;
+        };
+        // A pull job turns the check off by itself.
+        let is_checked = checks_partition || image.is_pulled(&topic.name);
+        let misplaced = rules.misplaced(report).filter(|_| is_checked);
+        if let Some((_, fault)) = misplaced.or_else(|| rules::foreign(report)) {
+            findings.add(topic, || {
+                fault.describe(&shown_id(self.client_id), self.partition.index)
+            });
+        }
+        if !self.is_search_complete {
+            findings.add_unfound(self.partition, self.client_id, rules.sought(report));
+        }
+    }
+}

@@ -1,0 +1,90 @@
+//! Says why a record could miss the record that it names, and what the user can do.
+
+use common::partitioner::{PARTITIONER_SETTING, Partitioner, Partitioners};
+
+/// The most bytes of a client id in a message.
+const CLIENT_ID_LEN_MAX: usize = 100;
+
+/// The reason why a record does not belong into its partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Fault {
+    /// The partitioners that fit the batch are not those of the topic.
+    OtherPartitioner {
+        of_client: Partitioners,
+        of_topic: Partitioners,
+        /// Whether the client may still know the earlier number of partitions.
+        has_just_grown: bool,
+    },
+    /// A record with a schedule key has no record key.
+    KeylessName,
+    /// A record with a message id has no record key.
+    KeylessId,
+    /// A cancel by schedule id names a record with another record key.
+    ForeignCancel,
+    /// A cancel has found nothing, and this partition holds its record.
+    HeldElsewhere(i32),
+}
+
+/// Returns the part of a client id that messages show.
+pub(super) fn shown_id(client_id: &str) -> String {
+    let (shown, _) = client_id.split_at(client_id.floor_char_boundary(CLIENT_ID_LEN_MAX));
+    shown.escape_debug().to_string()
+}
+
+impl Fault {
+    /// Returns the cause and the fix. `client_id` is a [shown id](shown_id).
+    pub(super) fn describe(self, client_id: &str, partition: i32) -> String {
+        let sent = format!("client '{client_id}' has sent");
+        match self {
+            Self::OtherPartitioner {
+                of_client,
+                of_topic,
+                has_just_grown,
+            } => {
+                let fits = match of_client.non_empty() {
+                    Some(set) => format!("the partitioner {set}"),
+                    None => "no stock partitioner".to_owned(),
+                };
+                let growth = if has_just_grown {
+                    " (the client may not know the added partitions yet)"
+                } else {
+                    ""
+                };
+                format!(
+                    "{sent} a schedule key to partition {partition}, which fits {fits}{growth}, but the topic has the partitioner {of_topic}; give all producers that one ({})",
+                    how_to_get(of_topic.choose(Partitioner::Java))
+                )
+            }
+            Self::KeylessName => format!(
+                "{sent} a schedule key without a record key, so its partition is random; give the record a record key"
+            ),
+            Self::KeylessId => format!(
+                "{sent} a message id without a record key, so a resend could reach another partition; give the record a record key"
+            ),
+            Self::ForeignCancel => format!(
+                "{sent} a cancel to partition {partition}, where its schedule id names a record with another record key; send the cancel with the record key and to the partition of its record"
+            ),
+            Self::HeldElsewhere(held_in) => format!(
+                "{sent} a cancel to partition {partition}, but partition {held_in} holds its record; give the cancel the record key and the partitioner of that record"
+            ),
+        }
+    }
+
+    /// Returns the error for the producer.
+    pub(super) fn refusal(self, client_id: &str, partition: i32) -> String {
+        let described = self.describe(client_id, partition);
+        format!(
+            "{described}, or set {PARTITIONER_SETTING}=any if producers choose partitions themselves"
+        )
+    }
+}
+
+fn how_to_get(partitioner: Partitioner) -> &'static str {
+    match partitioner {
+        Partitioner::Java => "the default of Java; in librdkafka, partitioner=murmur2_random",
+        Partitioner::Librdkafka => {
+            "the default of librdkafka; in other clients, the CRC-32 of the key modulo the number of partitions"
+        }
+        Partitioner::Sarama => "the default of sarama; in kafka-go, the balancer Hash",
+    }
+}

@@ -1,0 +1,92 @@
+//! Defines the calls to the leaders of a topic's partitions, and their answers.
+
+use std::time::Duration;
+
+use common::units::{ScheduleId, TopicId};
+use kafka_compat::records::Cancel;
+use partition::held::KeysInUse;
+use serde::{Deserialize, Serialize};
+use storage::frame::CancelTarget;
+
+/// How long a cancel waits for the other partitions.
+pub(super) const FIND_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Schedule keys. Nodes of release 0.4.0 send and require a `null` after each.
+pub(super) type SoughtKeys = Vec<(Vec<u8>, ())>;
+/// Schedule keys, each with the partition that has its recurring schedule.
+pub(super) type FoundKeys = Vec<(Vec<u8>, i32)>;
+
+/// A call about some partitions of a topic. The last two need [`metadata::KEY_PLACEMENT_LEVEL`].
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum Call {
+    /// Asks whether a partition has a recurring schedule.
+    HasSchedules(TopicId, Vec<i32>),
+    /// Asks for the [`FoundKeys`], and for a partition that is not open.
+    FindKeys(TopicId, Vec<i32>, SoughtKeys),
+    /// Asks for the keys and ids that are [`InUse`], once the node has this version of the metadata.
+    InUse {
+        topic: TopicId,
+        partitions: Vec<i32>,
+        version: u64,
+    },
+    /// Asks for the [`FoundRecord`]s, and whether all partitions were searched.
+    FindCancelled {
+        topic: TopicId,
+        partitions: Vec<i32>,
+        sought: Vec<Sought>,
+    },
+}
+
+/// The schedule keys and message ids of some partitions.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct InUse {
+    /// The schedule keys.
+    pub keys: KeysInUse,
+    /// Whether message ids are remembered, in a topic to which producers have sent some.
+    pub has_message_ids: bool,
+}
+
+impl InUse {
+    pub(super) const NONE: Self = Self {
+        keys: KeysInUse::NONE,
+        has_message_ids: false,
+    };
+
+    pub(super) fn merge(self, other: Self) -> Self {
+        Self {
+            keys: self.keys.merge(other.keys),
+            has_message_ids: self.has_message_ids || other.has_message_ids,
+        }
+    }
+}
+
+/// The record that a cancel names.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) enum Sought {
+    /// The record with this schedule key.
+    Key(Vec<u8>),
+    /// The record with this schedule id, if it has this record key.
+    Id(ScheduleId, Vec<u8>),
+}
+
+impl Sought {
+    pub(crate) fn of(cancel: &Cancel) -> Self {
+        match &cancel.target {
+            CancelTarget::Key(key) => Self::Key(key.to_vec()),
+            CancelTarget::Id(id) => Self::Id(
+                *id,
+                cancel.record_key.as_deref().map_or_default(<[u8]>::to_vec),
+            ),
+        }
+    }
+}
+
+/// A held record that was sought.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct FoundRecord {
+    /// The index of its cancel among the sought ones.
+    pub(crate) place: usize,
+    pub(crate) partition: i32,
+    /// Tells the record from a later one; `None` in an open transaction. Unlike the schedule id, it stays the same for all occurrences of a schedule.
+    pub(super) created_ms: Option<i64>,
+}

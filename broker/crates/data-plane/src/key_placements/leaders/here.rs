@@ -1,0 +1,192 @@
+//! Answers the calls about schedule keys, for partitions that this node leads.
+
+use std::{collections::HashMap, sync::Arc};
+
+use bytes::Bytes;
+use common::units::{PartitionKey, TopicId};
+use futures::future::try_join_all;
+use partition::{
+    Partition, Slot,
+    held::{HeldError, read::Loader},
+};
+use serde::Serialize;
+use serde_json::Value;
+use tokio::{task::spawn_blocking, time::Instant};
+
+use super::call::{Call, FIND_TIMEOUT, FoundKeys, FoundRecord, InUse, Sought, SoughtKeys};
+use crate::Broker;
+
+/// Returns the answer to a call.
+pub(crate) async fn answer(broker: &Broker, call: Call) -> Result<Value, String> {
+    match call {
+        Call::HasSchedules(topic, partitions) => {
+            let partitions = all_open(broker, topic, &partitions)?;
+            on_disk(move || has_schedules(&partitions)).await
+        }
+        Call::FindKeys(topic, partitions, keys) => {
+            let (partitions, closed) = open(broker, topic, &partitions);
+            on_disk(move || Ok((find_schedules(&partitions, &keys)?, closed))).await
+        }
+        Call::InUse {
+            topic,
+            partitions,
+            version,
+        } => in_use(broker, topic, &partitions, version).await,
+        Call::FindCancelled {
+            topic,
+            partitions,
+            sought,
+        } => {
+            let (partitions, closed) = open(broker, topic, &partitions);
+            let deadline = Instant::now() + FIND_TIMEOUT;
+            on_disk(move || {
+                let (mut found, mut is_complete) = (Vec::new(), closed.is_none());
+                for partition in &partitions {
+                    // Requests for the records report errors of the disk.
+                    is_complete &= Instant::now() < deadline
+                        && find_cancelled(partition, &sought, &mut found).is_ok();
+                }
+                Ok((found, is_complete))
+            })
+            .await
+        }
+    }
+}
+
+/// Returns those of some partitions that this node serves, and one of the others.
+fn open(broker: &Broker, topic: TopicId, indexes: &[i32]) -> (Vec<Arc<Partition>>, Option<i32>) {
+    let (mut open, mut closed) = (Vec::new(), None);
+    for index in indexes.iter().copied() {
+        match broker.registry.get(PartitionKey { topic, index }) {
+            Some(Slot::Online(partition)) => open.push(partition),
+            _ => closed = Some(index),
+        }
+    }
+    (open, closed)
+}
+
+fn all_open(
+    broker: &Broker,
+    topic: TopicId,
+    indexes: &[i32],
+) -> Result<Vec<Arc<Partition>>, String> {
+    match open(broker, topic, indexes) {
+        (open, None) => Ok(open),
+        (_, Some(index)) => Err(format!(
+            "partition {index} is offline, or changes its leader"
+        )),
+    }
+}
+
+async fn on_disk<T: Serialize>(
+    search: impl FnOnce() -> Result<T, HeldError> + Send + 'static,
+) -> Result<Value, String> {
+    let answer = spawn_blocking(|| {
+        let found = search().map_err(|error| error.to_string())?;
+        serde_json::to_value(found).map_err(|error| error.to_string())
+    });
+    answer.await.map_err(|error| error.to_string())?
+}
+
+fn has_schedules(partitions: &[Arc<Partition>]) -> Result<bool, HeldError> {
+    for partition in partitions {
+        if partition.held().has_schedules()? {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// Finds the recurring schedules with these keys. One that has ended does not count: its key may be in use in another partition since.
+fn find_schedules(
+    partitions: &[Arc<Partition>],
+    keys: &SoughtKeys,
+) -> Result<FoundKeys, HeldError> {
+    let mut found = FoundKeys::new();
+    for partition in partitions {
+        let mut loader = Loader::new(partition.held());
+        for (key, ()) in keys {
+            if loader.load_by_key(key)?.is_some_and(|held| held.repeats()) {
+                found.push((key.clone(), partition.key.index));
+            }
+        }
+    }
+    Ok(found)
+}
+
+async fn in_use(
+    broker: &Broker,
+    topic: TopicId,
+    indexes: &[i32],
+    version: u64,
+) -> Result<Value, String> {
+    broker.registry.reconciled_to(version).await;
+    let (image, now) = (broker.metadata.image(), broker.now());
+    let of_image = image.topic_by_id(topic).ok_or("the topic is deleted")?;
+    let (count, may_have_ids) = (
+        of_image.partitions.len(),
+        of_image.key_placement.has_message_ids,
+    );
+    let partitions = all_open(broker, topic, indexes)?;
+    let searched = partitions.clone();
+    let answer = on_disk(move || {
+        let mut in_use = InUse::NONE;
+        for partition in searched {
+            let keys = (partition.held()).keys_in_use(count, partition.config().remembers_ended)?;
+            let has_message_ids = may_have_ids && partition.remembers_ids(now)?;
+            in_use = in_use.merge(InUse {
+                keys,
+                has_message_ids,
+            });
+        }
+        Ok(in_use)
+    });
+    let answer = answer.await?;
+    // The next leader could lack a cancel that is not committed yet.
+    let keyed = partitions
+        .iter()
+        .filter(|partition| partition.held().has_keys());
+    let confirmed = try_join_all(
+        keyed
+            .map(|partition| partition.confirm_changes())
+            .collect::<Vec<_>>(),
+    );
+    confirmed.await.map_err(|error| error.to_string())?;
+    Ok(answer)
+}
+
+/// Adds the sought records that a partition holds to `found`.
+fn find_cancelled(
+    partition: &Partition,
+    sought: &[Sought],
+    found: &mut Vec<FoundRecord>,
+) -> Result<(), HeldError> {
+    let held = partition.held();
+    if held.size().records == 0 {
+        return Ok(());
+    }
+    let ids = sought.iter().filter_map(|sought| match sought {
+        Sought::Id(id, _) => Some(*id),
+        Sought::Key(_) => None,
+    });
+    let by_id = held.find_all(&ids.collect::<Vec<_>>())?;
+    let by_id: HashMap<_, _> = by_id.iter().map(|held| (held.id, held)).collect();
+    let mut loader = Loader::new(held);
+    for (place, sought) in sought.iter().enumerate() {
+        let created = match sought {
+            Sought::Key(key) if held.holds_key_in_transaction(&Bytes::copy_from_slice(key)) => {
+                Some(None)
+            }
+            Sought::Key(key) => loader.load_by_key(key)?.map(|held| Some(held.created.0)),
+            Sought::Id(id, key) => (by_id.get(id))
+                .filter(|held| held.record.key.as_deref() == Some(key))
+                .map(|held| Some(held.created.0)),
+        };
+        found.extend(created.map(|created_ms| FoundRecord {
+            place,
+            partition: partition.key.index,
+            created_ms,
+        }));
+    }
+    Ok(())
+}

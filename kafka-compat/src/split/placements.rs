@@ -1,0 +1,88 @@
+//! Notes where the records with schedule keys and message ids lie. The caller compares that with the partitioners of the topic (ADR 37).
+
+use common::{
+    headers::{PULLED_FROM, PULLED_ID_PREFIX, SCHEDULER_KEY},
+    key_use::KeyUse,
+    partitioner::Partitioners,
+};
+use storage::record::RecordRef;
+
+use crate::records::ScheduleRules;
+
+/// Where the records of a batch lie.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Placements {
+    /// The records and cancels with a schedule key, in order. Of those with the same partitioners, only the first is listed.
+    pub keyed: Vec<Placement>,
+    /// Whether a held record has a record key that differs from its schedule key.
+    pub keys_differ: bool,
+    /// Whether a record has a producer's message id.
+    pub has_message_ids: bool,
+    /// The offset delta of the first such record that has no record key.
+    pub keyless_id: Option<i32>,
+}
+
+/// A record or a cancel with a schedule key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Placement {
+    /// The place of the record in its batch.
+    pub offset_delta: i32,
+    /// The partitioners that would have sent the record to its partition; `None` if it needs a record key, and has none.
+    pub agreeing: Option<Partitioners>,
+}
+
+/// Returns the value of a record's first header with this name.
+pub(super) fn header<'a>(record: &RecordRef<'a>, name: &str) -> Option<&'a [u8]> {
+    let mut headers = record.headers().flatten();
+    let found = headers.find(|header| header.name == name.as_bytes())?;
+    Some(found.value.unwrap_or_default())
+}
+
+/// Returns the record key by which a client has placed a record. librdkafka places an empty key at random.
+pub(super) fn record_key<'a>(record: &RecordRef<'a>) -> Option<&'a [u8]> {
+    let key = record.key().or_else(|| header(record, SCHEDULER_KEY));
+    key.filter(|key| !key.is_empty())
+}
+
+impl Placements {
+    /// Returns the facts for the metadata; `None` if no record has a schedule key or a producer's message id.
+    pub fn key_use(&self) -> Option<KeyUse> {
+        let sets = (self.keyed.iter()).map(|it| it.agreeing.unwrap_or(Partitioners::NONE));
+        (!self.keyed.is_empty() || self.has_message_ids).then(|| KeyUse {
+            partitioners: sets.fold(Partitioners::ALL, |all, set| all & set),
+            keys_differ: self.keys_differ,
+            has_message_ids: self.has_message_ids,
+        })
+    }
+
+    /// Notes a record or a cancel with a schedule key. Returns whether its record key is another one.
+    pub(super) fn add_key(
+        &mut self,
+        record: &RecordRef<'_>,
+        schedule_key: &[u8],
+        rules: &ScheduleRules,
+    ) -> bool {
+        let (index, count) = (rules.partition, rules.partition_count);
+        let may_lack_key = rules.places_keyless || count < 2;
+        let key = record_key(record).or(may_lack_key.then_some(schedule_key));
+        let agreeing = key.map(|key| Partitioners::agreeing(key, index, count));
+        if self.keyed.iter().all(|known| known.agreeing != agreeing) {
+            self.keyed.push(Placement {
+                offset_delta: record.offset_delta,
+                agreeing,
+            });
+        }
+        count > 1 && key != Some(schedule_key)
+    }
+
+    /// Notes a record whose message id is not copied.
+    pub(super) fn add_id(&mut self, record: &RecordRef<'_>, id: &[u8], rules: &ScheduleRules) {
+        if id.starts_with(PULLED_ID_PREFIX.as_bytes()) && header(record, PULLED_FROM).is_some() {
+            return;
+        }
+        self.has_message_ids = true;
+        if rules.partition_count > 1 && !rules.places_keyless && record_key(record).is_none() {
+            self.keyless_id.get_or_insert(record.offset_delta);
+        }
+    }
+}

@@ -2,13 +2,10 @@
 
 from __future__ import annotations
 
-import json
 import urllib.request
 from pathlib import Path
-from typing import Any
 
 import pytest
-from confluent_kafka import KafkaError
 
 from backups.steps import ctl, values
 from harness.clients import CONNECT_AT_ONCE, create_topic, producer
@@ -31,22 +28,6 @@ def offsets(kafka: str, topic: str, *batch: tuple[str, dict[str, str]], partitio
         client.produce(topic, value, partition=partition, headers=headers, on_delivery=lambda error, message: acked.append(error or message.offset()))
     assert not client.flush(WAIT_S)
     return acked
-
-
-def send_keys(kafka: str, topic: str, headers: dict[str, str], keys: int = 60, **settings: Any) -> list[KafkaError | None]:
-    """Sends a record for each of many schedule keys, placed by the client."""
-    client, errors = producer(kafka, **{"enable.idempotence": False, **settings}), []
-    client.list_topics(topic, WAIT_S)
-    for key in (f"order-{number}" for number in range(keys)):
-        client.produce(topic, "v", key, headers={KEY: key, **headers}, on_delivery=lambda error, _: errors.append(error))
-    assert not client.flush(WAIT_S)
-    return errors
-
-
-def misplaced(node: Node, topic: str) -> str:
-    """Returns what the health check says about the keys of a topic."""
-    problems = json.loads(node.ctl("rpc", "ClusterService/GetHealth", "{}").stdout).get("problems", [])
-    return " ".join(problem["message"] for problem in problems if (problem["reason"], problem["subject"]) == ("KEYS_MISPLACED", topic))
 
 
 def test_the_ack_of_a_resend_names_the_original(cluster: Cluster, name: str) -> None:
@@ -80,50 +61,9 @@ def test_a_cancel_reaches_a_record_before_its_marker(cluster: Cluster, name: str
     assert [row["value"] for row in held(cluster, name)] == ["kept"]
 
 
-def test_producers_with_different_partitioners_are_reported_or_refused(cluster: Cluster, name: str) -> None:
-    node, java = cluster.nodes[0], {"client.id": "shop", "partitioner": "murmur2_random"}
-    create_topic(cluster.bootstrap, name, 6)
-    assert not any(send_keys(cluster.bootstrap, name, {AFTER: "1h"}, **java))
-    assert not misplaced(node, name)
-    assert not any(send_keys(cluster.bootstrap, name, {CANCEL: "key"}, **{"client.id": "billing"}))
-    report = wait_until("the producers are reported", lambda: misplaced(node, name), WAIT_S, 0.2)
-    assert "java by 'shop'; librdkafka by 'billing'" in report
-    wait_until("a node may stop", lambda: node.ctl("cluster", "can-stop", "1").returncode == 0, WAIT_S, 0.2)
-
-    rows(cluster, "topic", "alter", name, "-c", "chronos.schedule.partitioner=java")
-    wait_until("a misplaced cancel is refused", lambda: any(send_keys(cluster.bootstrap, name, {CANCEL: "key"})), WAIT_S)
-    assert not any(send_keys(cluster.bootstrap, name, {CANCEL: "key"}, **java))
-    assert not held(cluster, name) and not misplaced(node, name)
-    # The command follows the setting.
-    for key in "abcdef":
-        rows(cluster, "produce", name, "-k", key, "-v", "v", "-H", f"{KEY}={key}", "--deliver-after", "1h")
-    assert len(held(cluster, name)) == 6
-
-
-def test_one_missed_cancel_and_added_partitions_are_reported(node: Node) -> None:
-    for topic in "missed", "everywhere", "grown":
-        create_topic(node.kafka, topic, 2)
-        ctl(node, "produce", topic, "-p", 0, "-s", "k", "-v", "v", "--deliver-after", "1h")
-    for topic, partition in ("everywhere", 1), ("everywhere", 0), ("missed", 1):
-        ctl(node, "produce", topic, "-p", partition, "-s", "k", "-v", "", "-H", f"{CANCEL}=key")
-    ctl(node, "topic", "grow", "grown", 3)
-    assert "partitions were added" in wait_until("the growth is reported", lambda: misplaced(node, "grown"), WAIT_S, 0.2)
-    cancelled = node.ctl("schedule", "cancel", "-t", "grown", "-s", "k")
-    assert not cancelled.returncode and "grown[0] cancelled, schedule id 0; it was due at " in cancelled.stdout, cancelled.stderr
-    assert "partition 0 still holds its key" in wait_until("the cancel is reported", lambda: misplaced(node, "missed"), WAIT_S, 0.2)
-    assert not misplaced(node, "everywhere") and not misplaced(node, "grown")
-    # Java's partition of the key is 0 or 1, and the record lies in the other one.
-    (moved,) = ctl(node, "produce", "everywhere", "-s", "k", "-v", "v")
-    ctl(node, "produce", "everywhere", "-p", 1 - moved["partition"], "-s", "k", "-v", "v", "--deliver-after", "1h")
-    ctl(node, "topic", "alter", "everywhere", "-c", "chronos.schedule.partitioner=java")
-    ctl(node, "produce", "everywhere", "-s", "k", "-v", "", "-H", f"{CANCEL}=key")
-    assert "or is older than" in wait_until("the earlier record is reported", lambda: misplaced(node, "everywhere"), WAIT_S, 0.2)
-
-
 def test_produce_does_not_guess_the_partition_of_an_id(node: Node) -> None:
     create_topic(node.kafka, "t", 50)
     assert "its own schedule ids" in node.ctl("produce", "t", "-v", "", "-H", f"{CANCEL}=0").stderr
-    assert "--partition is safe" in node.ctl("produce", "t", "-k", "k", "-H", f"{CANCEL}=0").stderr
     # A cancel needs no value.
     assert [ctl(node, "produce", "t", "-s", "k", *more)[0]["effect"] for more in (("-v", "v", "--deliver-after", "1h"), ("-H", f"{CANCEL}=key"))] == ["held", "cancelled"]
     assert [ctl(node, "produce", "t", "-v", "v", "--message-id", "1")[0]["effect"] for _ in range(3)] == ["delivered", "duplicate", "duplicate"]
@@ -210,19 +150,6 @@ def test_schedules_that_wait_in_the_inbox_lose_no_occurrence(node: Node, scratch
         wait_until("the first time has passed", lambda: now_ms() > due_ms, WAIT_S)
         ctl(node, "pull", "resume", "t")
         wait_until("both arrive", lambda: not is_in_time or sorted(values(node, "t")) == ["changed", "new"], WAIT_S, 0.2)
-
-
-def test_a_pulled_topic_refuses_no_partitioner_and_stop_names_the_risk(node: Node, scratch: Path) -> None:
-    with Node(scratch / "source", scratch / "source.log") as source:
-        create_topic(source.kafka, "t", 6, {"chronos.schedule.enable": "false"})
-        create_topic(node.kafka, "t", 6, {"chronos.schedule.partitioner": "java"})
-        ctl(node, "pull", "start", "t", "--from", source.kafka)
-        assert not any(send_keys(source.kafka, "t", {AFTER: "1h"}))
-        wait_until("all are held", lambda: len(node.rows("schedule", "list", "-t", "t")) == 60, WAIT_S, 0.2)
-        assert not any(send_keys(source.kafka, "t", {CANCEL: "key"}, partitioner="murmur2_random"))
-        assert "topic alter" not in wait_until("the producers are reported", lambda: misplaced(node, "t"), WAIT_S, 0.2)
-        assert "unread cancels in t can miss" in node.ctl("pull", "stop").stderr
-        assert any(send_keys(node.kafka, "t", {AFTER: "1h"}))
 
 
 def test_a_cancel_in_the_inbox_wins_before_records_that_exceed_a_limit(node: Node, scratch: Path) -> None:

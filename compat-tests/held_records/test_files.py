@@ -85,7 +85,7 @@ def test_a_second_import_doubles_revives_and_replaces_nothing_on_the_next_leader
 
 
 def test_a_timer_is_known_in_each_partition_and_can_be_imported_as_new(cluster: Cluster, name: str, scratch: Path) -> None:
-    create_topic(cluster.bootstrap, name, 4)
+    create_topic(cluster.bootstrap, name, 4, {"chronos.schedule.partitioner": "any"})
     offsets(cluster.bootstrap, name, *((key, {KEY: key, AFTER: "1h"}) for key in "abcd"))
     lines = [{"schedule_key": key, "due": now_ms() + HOUR_MS} for key in "abcdefghijkl"]
 

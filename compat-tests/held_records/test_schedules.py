@@ -149,8 +149,8 @@ def test_any_node_changes_a_schedule_by_its_key(cluster: Cluster, name: str) -> 
 
 @pytest.mark.slow
 def test_a_schedule_stays_in_one_partition(cluster: Cluster, name: str) -> None:
-    """Other partitioners and more partitions are refused. One-time keys that are held twice are found."""
-    create_topic(cluster.bootstrap, name, 3)
+    """Even with any partitioner, other partitions and more partitions are refused. One-time keys that are held twice are found."""
+    create_topic(cluster.bootstrap, name, 3, {"chronos.schedule.partitioner": "any"})
     keys = [f"key-{number:04}" for number in range(2500)]
     client = producer(cluster.bootstrap, partitioner="murmur2_random", **CONNECT_AT_ONCE)
     for key in keys:
@@ -162,7 +162,7 @@ def test_a_schedule_stays_in_one_partition(cluster: Cluster, name: str) -> None:
     assert "partitioner=murmur2_random" in refusal(cluster, "produce", name, "-p", other, "-s", keys[0], "--repeat", "@yearly", "--value", "v")
     assert "leave out the key" in refusal(cluster, "schedule", "upsert", "-t", name, "-s", keys[0], "-k", "other", "--repeat", "@yearly", "--value", "v")
     grow = ("topic", "grow", name, "4")
-    assert "has recurring schedules" in refusal(cluster, *grow)
+    assert "has held records with schedule keys" in refusal(cluster, *grow)
 
     def reasons() -> set[str]:
         return {problem["reason"] for problem in cluster.nodes[0].rows("cluster", "health")[0]["problems"]}
@@ -172,6 +172,7 @@ def test_a_schedule_stays_in_one_partition(cluster: Cluster, name: str) -> None:
     assert "HELD_TWICE" in reasons()
     assert sorted((row["schedule_key"], row["state"]) for row in rows(cluster, "schedule", "list", "-t", name, "--held-twice")) == [(keys[0], "active"), (keys[0], "one-time")]
     assert [row["cancelled"] for row in rows(cluster, "schedule", "cancel", "-t", name, "--all", "--recurring")] == [len(keys)]
+    rows(cluster, "schedule", "cancel", "-t", name, "--all")
     rows(cluster, *grow)
 
 

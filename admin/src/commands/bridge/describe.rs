@@ -188,12 +188,7 @@ fn warnings(job: &pb::ForwardJob, of_topics: &[pb::HealthProblem]) -> Vec<String
         })
     };
     let of_topic = of_topics.iter().filter(|problem| problem.subject == *topic);
-    let of_topic = of_topic.map(|problem| {
-        format!(
-            "{} (the producers of the inbox have the client id 'chronosctl' here)",
-            problem.message
-        )
-    });
+    let of_topic = of_topic.map(|problem| problem.message.clone());
     let of_worker = job.pull.iter().flat_map(|pull| pull.warnings.clone());
     let all = of_wait.into_iter().chain(of_topic).chain(of_worker);
     all.map(|warning| format!("job {}: {warning}", job.job_id))

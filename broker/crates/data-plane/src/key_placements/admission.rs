@@ -11,7 +11,7 @@ use tokio::{
 };
 
 use super::{
-    fault::{Fault, shown_id},
+    fault::{Fault, client},
     leaders::{self, Sought},
     rules::{self, Progress, Rules, Step},
 };
@@ -120,7 +120,7 @@ impl<'a> Admission<'a> {
     }
 
     fn refusal(&self, record: i32, fault: Fault) -> Refusal {
-        let why = fault.refusal(&shown_id(self.client_id), self.partition.index);
+        let why = fault.refusal(self.client_id, self.partition.index);
         Refusal::invalid_record(record, why)
     }
 
@@ -187,16 +187,21 @@ impl<'a> Admission<'a> {
         let Some(topic) = image.topic_by_id(self.partition.topic) else {
             return;
         };
-        // A pull job turns the check off by itself.
-        let is_checked = checks_partition || image.is_pulled(&topic.name);
-        let misplaced = rules.misplaced(report).filter(|_| is_checked);
+        // A pull job turns the check off by itself, and does not know the producers of its inbox.
+        let is_pulled = image.is_pulled(&topic.name);
+        let sender = || {
+            if is_pulled {
+                "a producer".to_owned()
+            } else {
+                client(self.client_id)
+            }
+        };
+        let misplaced = (rules.misplaced(report)).filter(|_| checks_partition || is_pulled);
         if let Some((_, fault)) = misplaced.or_else(|| rules::foreign(report)) {
-            findings.add(topic, || {
-                fault.describe(&shown_id(self.client_id), self.partition.index)
-            });
+            findings.add(topic, fault.describe(&sender(), self.partition.index));
         }
         if !self.is_search_complete {
-            findings.add_unfound(self.partition, self.client_id, rules.sought(report));
+            findings.add_unfound(self.partition, sender, rules.sought(report));
         }
     }
 }

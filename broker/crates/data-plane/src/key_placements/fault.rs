@@ -25,16 +25,16 @@ pub(super) enum Fault {
     HeldElsewhere(i32),
 }
 
-/// Returns the part of a client id that messages show.
-pub(super) fn shown_id(client_id: &str) -> String {
-    let (shown, _) = client_id.split_at(client_id.floor_char_boundary(CLIENT_ID_LEN_MAX));
-    shown.escape_debug().to_string()
+/// Returns how a message names a client.
+pub(super) fn client(id: &str) -> String {
+    let (shown, _) = id.split_at(id.floor_char_boundary(CLIENT_ID_LEN_MAX));
+    format!("client '{}'", shown.escape_debug())
 }
 
 impl Fault {
-    /// Returns the cause and the fix. `client_id` is a [shown id](shown_id).
-    pub(super) fn describe(self, client_id: &str, partition: i32) -> String {
-        let sent = format!("client '{client_id}' has sent");
+    /// Returns the cause and the fix.
+    pub(super) fn describe(self, sender: &str, partition: i32) -> String {
+        let sent = format!("{sender} has sent");
         match self {
             Self::OtherPartitioner {
                 of_client,
@@ -72,7 +72,7 @@ impl Fault {
 
     /// Returns the error for the producer.
     pub(super) fn refusal(self, client_id: &str, partition: i32) -> String {
-        let described = self.describe(client_id, partition);
+        let described = self.describe(&client(client_id), partition);
         format!(
             "{described}, or set {PARTITIONER_SETTING}=any if producers choose partitions themselves"
         )

@@ -11,7 +11,7 @@ use metadata::{Image, Topic};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use super::{fault::shown_id, leaders::Sought};
+use super::leaders::Sought;
 
 /// The most cancels of a topic, and of all topics, whose records are sought in one round.
 const UNFOUND_OF_TOPIC_MAX: usize = 96;
@@ -24,7 +24,7 @@ const REPORTED_FOR: Duration = Duration::from_hours(1);
 pub(super) struct Unfound {
     pub(super) partition: i32,
     pub(super) sought: Sought,
-    pub(super) client_id: String,
+    pub(super) sender: String,
 }
 
 #[derive(Debug)]
@@ -52,8 +52,8 @@ pub struct Findings {
 
 impl Findings {
     /// Notes a fault. Logs it if the topic has none that is reported.
-    pub(super) fn add(&self, topic: &Topic, describe: impl FnOnce() -> String) {
-        let (message, mut faults) = (describe(), self.faults.lock());
+    pub(super) fn add(&self, topic: &Topic, message: String) {
+        let mut faults = self.faults.lock();
         if !faults.get(&topic.id).is_some_and(|last| last.holds(topic)) {
             tracing::warn!(topic = %topic.name, why = message, "a misplaced record is accepted; see chronosctl cluster health");
         }
@@ -69,7 +69,7 @@ impl Findings {
     pub(super) fn add_unfound<'a>(
         &self,
         partition: PartitionKey,
-        client_id: &str,
+        sender: impl Fn() -> String,
         cancels: impl Iterator<Item = &'a Cancel>,
     ) {
         for cancel in cancels {
@@ -82,7 +82,7 @@ impl Findings {
             by_topic.entry(partition.topic).or_default().push(Unfound {
                 partition: partition.index,
                 sought: Sought::of(cancel),
-                client_id: shown_id(client_id),
+                sender: sender(),
             });
         }
     }

@@ -69,8 +69,6 @@ async fn report_still_held(broker: &Broker, suspects: Suspects) {
         && let Some(topic) = image.topic_by_id(suspects.topic)
     {
         let fault = Fault::HeldElsewhere(held.partition);
-        (broker.key_findings).add(topic, || {
-            fault.describe(&cancel.client_id, cancel.partition)
-        });
+        (broker.key_findings).add(topic, fault.describe(&cancel.sender, cancel.partition));
     }
 }

@@ -21,6 +21,8 @@ from harness.loads import TIMEOUT_S, Part
 from . import loads
 from .world import World
 
+# With this partition, the producer's partitioner chooses one.
+BY_KEY = -1
 SHORT_SEGMENTS = {"segment.ms": "1000"}
 COMPACTED = {**SHORT_SEGMENTS, "cleanup.policy": "compact", "delete.retention.ms": "1000", "min.cleanable.dirty.ratio": "0.01"}
 

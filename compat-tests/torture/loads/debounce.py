@@ -6,7 +6,8 @@ from confluent_kafka import Producer
 
 from harness.waiting import now_ms
 
-from .timers import KEYS, PARTITIONS, Timer, Timers
+from ..load import BY_KEY
+from .timers import KEYS, PARTITIONS, Timer, Timers, partition_of
 
 DELAY_MS = 3_000
 
@@ -27,8 +28,8 @@ class Debounce(Timers):
     def change(self, p: Producer) -> None:
         """Sends a record that replaces that of its key."""
         key, value = self.rng.randrange(KEYS), f"change {len(self.timers)}"
-        self.timers[value] = timer = Timer(now_ms() + DELAY_MS, key % PARTITIONS)
-        timer.sends.append(sent := self.send(p, self.name, value, timer.partition, key=str(key)))
+        self.timers[value] = timer = Timer(now_ms() + DELAY_MS, partition_of(str(key)))
+        timer.sends.append(sent := self.send(p, self.name, value, BY_KEY, key=str(key)))
         if replaced := self.by_key.get(key):
             replaced.endings.append(sent)
         self.by_key[key] = timer
@@ -36,6 +37,6 @@ class Debounce(Timers):
     def delete(self, p: Producer) -> None:
         """Sends the tombstone of a key, which may have no timer."""
         key = self.rng.randrange(KEYS)
-        sent = self.send(p, self.name, "tombstone", key % PARTITIONS, is_tombstone=True, key=str(key))
+        sent = self.send(p, self.name, "tombstone", BY_KEY, is_tombstone=True, key=str(key))
         if cancelled := self.by_key.pop(key, None):
             cancelled.endings.append(sent)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 import threading
 from collections import Counter, deque
 from contextlib import suppress
@@ -10,18 +11,28 @@ from typing import Any
 
 from confluent_kafka import KafkaException, Message, Producer
 
-from harness.clients import create_topic, producer
+from harness.clients import crc, create_topic, producer
 from harness.loads import retried, transactional
 from harness.node import Node
 from harness.waiting import now_ms, wait_until
 
-from ..load import Load, Sent
+from ..load import BY_KEY, Load, Sent
 
 PARTITIONS, KEYS = 2, 30
 IN_TIME_S = 1
 DELAYS_MS = (-500, 300, 1_500, 3_000, 6_000)
 DELIVERED_S = 60
 ID, KEY, CANCEL = "chronos-message-id", "chronos-schedule-key", "chronos-cancel"
+
+
+def partition_of(record_key: str) -> int:
+    """Returns the partition that librdkafka's default partitioner chooses."""
+    return crc(record_key.encode()) % PARTITIONS
+
+
+def key_in(partition: int, prefix: str) -> str:
+    """Returns a record key with this prefix that belongs to a partition."""
+    return next(key for number in itertools.count() if partition_of(key := f"{prefix}/{number}") == partition)
 
 
 @dataclass
@@ -37,6 +48,10 @@ class Timer:
     # Whether its transaction may have been aborted.
     is_doubtful: bool = False
 
+    def schedule_ids(self) -> list[int]:
+        """Returns the offsets in the acks of the record and its resends."""
+        return [sent.offset for sent in self.sends if sent.offset is not None]
+
     def deliveries(self) -> set[int]:
         """Returns how often the record may arrive."""
         if any(ending.acked_at and ending.acked_at <= self.due_ms / 1000 - IN_TIME_S for ending in self.endings):
@@ -49,7 +64,7 @@ class Command:
     """A record with a message id, which can be resent."""
 
     value: str
-    partition: int
+    record_key: str
     headers: dict[str, str]
     timer: Timer | None
 
@@ -66,7 +81,7 @@ class Timers(Load):
         self.by_key: dict[int, Timer] = {}
         self.commands: deque[Command] = deque(maxlen=30)
         self.commands_sent = 0
-        # The headers of the last records that have arrived.
+        # The record keys and headers of the last records that have arrived.
         self.originals: deque[Any] = deque(maxlen=10)
         self.arrived: Counter[str] = Counter()
         self.has_read_all = threading.Event()
@@ -79,26 +94,27 @@ class Timers(Load):
         self.counts[name] += 1
         getattr(self, name)(p)
 
-    def command(self, p: Producer, partition: int, headers: dict[str, str], timer: Timer | None = None) -> Sent:
+    def command(self, p: Producer, record_key: str, headers: dict[str, str], timer: Timer | None = None) -> Sent:
         """Sends a record with a new message id."""
         self.commands_sent += 1
         value = str(self.commands_sent)
         if timer:
             self.timers[value] = timer
-        self.commands.append(command := Command(value, partition, {ID: value, **headers}, timer))
+        self.commands.append(command := Command(value, record_key, {ID: value, **headers}, timer))
         return self.send_command(p, command)
 
     def send_command(self, p: Producer, command: Command) -> Sent:
         """Sends a record for the first time, or again."""
-        sent = self.send(p, self.name, command.value, command.partition, headers=command.headers)
+        sent = self.send(p, self.name, command.value, BY_KEY, key=command.record_key, headers=command.headers)
         if command.timer:
             command.timer.sends.append(sent)
         return sent
 
     def hold(self, p: Producer, key: int | None = None) -> Timer:
         """Sends a timer."""
-        timer = Timer(now_ms() + self.rng.choice(DELAYS_MS), (self.rng.randrange(KEYS) if key is None else key) % PARTITIONS)
-        self.command(p, timer.partition, {"chronos-deliver-at": str(timer.due_ms)} | ({} if key is None else {KEY: str(key)}), timer)
+        record_key = str(self.rng.randrange(KEYS) if key is None else key)
+        timer = Timer(now_ms() + self.rng.choice(DELAYS_MS), partition_of(record_key))
+        self.command(p, record_key, {"chronos-deliver-at": str(timer.due_ms)} | ({} if key is None else {KEY: str(key)}), timer)
         return timer
 
     def hold_with_key(self, p: Producer) -> None:
@@ -111,7 +127,7 @@ class Timers(Load):
     def cancel_by_key(self, p: Producer) -> None:
         """Cancels a key, which may have no timer."""
         key = self.rng.randrange(KEYS)
-        sent = self.command(p, key % PARTITIONS, {CANCEL: "key", KEY: str(key)})
+        sent = self.command(p, str(key), {CANCEL: "key", KEY: str(key)})
         if cancelled := self.by_key.pop(key, None):
             cancelled.endings.append(sent)
 
@@ -123,9 +139,9 @@ class Timers(Load):
     def copy(self, p: Producer) -> None:
         """Sends the headers of a record that has arrived. The copy must arrive, and change nothing else."""
         if self.originals:
-            partition, headers = self.originals.pop()
-            self.timers[value := f"copy {len(self.timers)}"] = Timer(now_ms(), partition)
-            self.send(p, self.name, value, partition, headers=headers)
+            record_key, headers = self.originals.pop()
+            self.timers[value := f"copy {len(self.timers)}"] = Timer(now_ms(), partition_of(record_key))
+            self.send(p, self.name, value, BY_KEY, key=record_key, headers=headers)
 
     def on_record(self, message: Message) -> None:
         value = message.value().decode()
@@ -133,7 +149,7 @@ class Timers(Load):
         if value not in self.timers or now_ms() < self.timers[value].due_ms:
             self.wrong(f"record {value} arrives early or is a cancel, at offset {message.offset()} of partition {message.partition()}")
         if value.isdigit():
-            self.originals.append((message.partition(), message.headers()))
+            self.originals.append((message.key().decode(), message.headers()))
 
     def broken_promises(self) -> list[str]:
         """Returns the timers that have not arrived as often as they should."""
@@ -146,7 +162,7 @@ class Timers(Load):
         # A partition delivers in order, so nothing arrives behind these records.
         p, due_ms = self.new_producer(), max(now_ms(), *(timer.due_ms for timer in self.timers.values())) + 500
         for partition in range(PARTITIONS):
-            self.command(p, partition, {"chronos-deliver-at": str(due_ms)}, Timer(due_ms, partition))
+            self.command(p, key_in(partition, "last"), {"chronos-deliver-at": str(due_ms)}, Timer(due_ms, partition))
         self.flush(p)
         with suppress(TimeoutError):
             wait_until("all timers arrive", lambda: not self.broken_promises(), DELIVERED_S, 0.5)
@@ -176,11 +192,11 @@ class DirectTimers(Timers):
         return self.producer()
 
     def cancel_by_id(self, p: Producer) -> None:
-        """Cancels a recent timer by the offset in its last ack."""
-        acked = [(timer, ids) for command in self.commands if (timer := command.timer) and (ids := [sent.offset for sent in timer.sends if sent.offset is not None])]
+        """Cancels a recent timer by the offset in its last ack. The cancel has the timer's record key, or none."""
+        acked = [(timer, command.record_key, ids) for command in self.commands if (timer := command.timer) and (ids := timer.schedule_ids())]
         if acked:
-            timer, ids = self.rng.choice(acked)
-            timer.endings.append(self.send(p, self.name, "cancel", timer.partition, headers={CANCEL: str(ids[-1])}))
+            timer, record_key, ids = self.rng.choice(acked)
+            timer.endings.append(self.send(p, self.name, "cancel", timer.partition, key=self.rng.choice([record_key, None]), headers={CANCEL: str(ids[-1])}))
 
     def hold_in_transactions(self) -> None:
         """Holds pairs of timers in transactions, and cancels one of each before or right after the commit."""

@@ -21,7 +21,7 @@ from harness.loads import retried, transactional
 from harness.waiting import now_ms, wait_until
 
 from ..load import COMPACTED, Load, Sent
-from .timers import CANCEL, DELAYS_MS, DELIVERED_S, IN_TIME_S, KEY, PARTITIONS
+from .timers import CANCEL, DELAYS_MS, DELIVERED_S, IN_TIME_S, KEY, PARTITIONS, key_in
 
 KEYS, SENDERS, TIMEOUT_MS = 150, 2, 10_000
 SCHEDULES = ("schedule a", "schedule b", "schedule c")
@@ -57,7 +57,7 @@ class TransactionalTimers(Load):
     name = "transactional-timers"
 
     def start(self) -> None:
-        self.create(self.name, {**COMPACTED, "chronos.schedule.partition.check": "false"}, PARTITIONS)
+        self.create(self.name, COMPACTED, PARTITIONS)
         self.commands: list[Command] = []
         self.due_ms: dict[str, int] = {}
         self.numbers = itertools.count()
@@ -71,8 +71,8 @@ class TransactionalTimers(Load):
         for sender in range(SENDERS):
             self.go(self.run_transactions, f"{self.name}-{sender}", random.Random(self.rng.random()))
 
-    def produce(self, p: Producer, value: str, partition: int, headers: dict[str, str]) -> Sent:
-        """Sends a record with a record key of its own, so that compaction keeps it. In a transaction, an error ends the transaction."""
+    def produce(self, p: Producer, value: str, record_key: str, headers: dict[str, str]) -> Sent:
+        """Sends a record. In a transaction, an error ends the transaction."""
         sent = Sent(value, time.time())
 
         def answered(error: KafkaError | None, message: Message) -> None:
@@ -80,7 +80,7 @@ class TransactionalTimers(Load):
                 sent.acked_at, sent.offset = time.time(), message.offset() if (message.offset() or 0) >= 0 else None
                 self.counts["records"] += 1
 
-        p.produce(self.name, value, value, partition, headers=headers, on_delivery=answered)
+        p.produce(self.name, value, record_key, headers=headers, on_delivery=answered)
         return sent
 
     def send_command(self, p: Producer, rng: random.Random, witness: str | None) -> None:
@@ -98,7 +98,9 @@ class TransactionalTimers(Load):
         else:
             command.due_ms = self.due_ms[value] = now_ms() + rng.choice(DELAYS_MS)
             headers = {"chronos-deliver-at": str(command.due_ms), KEY: str(command.key)}
-        command.sent = self.produce(p, value, command.key % PARTITIONS, headers)
+        # Each timer has a record key of its own, so that compaction keeps it. A cancel by id must have that of its timer.
+        record_key = key_in(command.key % PARTITIONS, command.target.sent.value if command.target else value)
+        command.sent = self.produce(p, value, record_key, headers)
         self.commands.append(command)
 
     def new_sender(self, transactional_id: str) -> Producer:
@@ -128,11 +130,11 @@ class TransactionalTimers(Load):
             for _ in range(rng.randint(1, 4)):
                 self.send_command(p, rng, witness)
             schedule = rng.choice(SCHEDULES)
-            self.produce(p, schedule, 0, {KEY: schedule, "chronos-repeat": "@every 1s"})
+            self.produce(p, schedule, schedule, {KEY: schedule, "chronos-repeat": "@every 1s"})
             p.flush(5)
             # Timers become due, and other producers meet the keys, while the transaction is open.
             self.stop.wait(rng.choice([0, 0, 0.1, 1]))
-        self.produce(p, witness, rng.randrange(PARTITIONS), {})
+        self.produce(p, witness, witness, {})
         (end,) = rng.choices(list(ENDS), list(ENDS.values()))
         self.counts[end] += 1
         if end == "fence":
@@ -187,7 +189,7 @@ class TransactionalTimers(Load):
             thread.join()
         p = self.producer()
         for schedule in SCHEDULES:
-            self.produce(p, "cancel", 0, {KEY: schedule, CANCEL: "key"})
+            self.produce(p, "cancel", schedule, {KEY: schedule, CANCEL: "key"})
         self.flush(p)
         last_ms = max(self.due_ms.values(), default=0)
         with suppress(TimeoutError):

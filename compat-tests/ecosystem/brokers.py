@@ -40,8 +40,8 @@ def kafka(_scratch: Path) -> Iterator[Brokers]:
 
 @contextmanager
 def one_node(scratch: Path) -> Iterator[Brokers]:
-    """Runs a single node."""
-    node = Node(scratch / "data", scratch / "node.log", SETTINGS)
+    """Runs a single node. Its topics have six partitions by default, so that it checks the keys of the guides' records."""
+    node = Node(scratch / "data", scratch / "node.log", [*SETTINGS, "num.partitions=6"])
     try:
         node.launch().wait_ready(READY_S)
         yield Brokers(node.kafka, [node])

@@ -70,6 +70,8 @@ def run(trial: Trial) -> object:
     expect("the table", timers(trial, "reminders", "next_ms"), {"reminder-1": (due_ms,)})
     expect("the sorted set", timers(trial, "jobs", "next_ms"), {"007": (due_ms + 250,)})
     expect("the values", [row["value"] for topic in ("reminders", "jobs") for row in trial.rows(f"schedule export -t {topic}")], [TEXT] * 2)
+    exported = [row for topic in ("reminders", "jobs", "triggers") for row in trial.rows(f"schedule export -t {topic}")]
+    expect("the record keys", [row["key"] for row in exported], [row["schedule_key"] for row in exported])
     triggers = {
         "g/cron": ("0 15 10 ? * MON-FRI", "America/New_York", "paused", None),
         "g/once": (None, None, "one-time", None),

@@ -34,13 +34,13 @@ def check_holding(trial: Trial, database: Postgres) -> None:
     trial.wait_for("the due times", lambda: [row["due_ms"] for row in trial.rows("schedule list -t renewals")], [int(due_s) * 1000])
 
 
-def id_of_bad_row(trial: Trial) -> int:
-    """Checks that only row 50 is set aside, with its reason. Returns its schedule id."""
+def name_of_bad_row(trial: Trial) -> str:
+    """Checks that only row 50 is set aside, with its reason. Returns the arguments with its partition and schedule id."""
     listed = trial.rows("schedule list -t invoices --set-aside")
     expect("the rows that are set aside", [row["value"] for row in listed], ["row-50"])
     reason = listed[0]["set_aside"]
     expect(f"what the reason `{reason}` lacks", [word for word in ("chronos-deliver-at", "infinity") if word not in reason], [])
-    return int(listed[0]["schedule_id"])
+    return f"-p {listed[0]['partition']} {listed[0]['schedule_id']}"
 
 
 def run(trial: Trial) -> object:
@@ -69,5 +69,5 @@ def run(trial: Trial) -> object:
         trial.wait_for("rows that were sent again", lambda: min(records.duplicates(brokers, "invoices"), len(ROWS)), len(ROWS))
         expect("the good rows after the restart", records.values(brokers, "invoices"), good)
         print(f"{len(good)} of {len(ROWS)} rows have arrived\n$ {list_set_aside}\n{trial.shell(list_set_aside)}", end="", flush=True)
-        trial.shell(reschedule.replace(" 49 ", f" {id_of_bad_row(trial)} "))
+        trial.shell(reschedule.replace("-p 0 49", name_of_bad_row(trial)))
     return mails, trial.wait_for("the rows", lambda: records.values(brokers, "invoices"), ROWS)

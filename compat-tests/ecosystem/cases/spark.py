@@ -27,7 +27,9 @@ def run(trial: Trial) -> object:
     command += ["--class", "Reminders", trial.compile(guide.block("java"), libraries)]
     for topic in ("orders", "reminders"):
         records.create(brokers, topic, 2)
-    records.send_input(brokers, "orders", ORDERS)
+    records.send_input(brokers, "orders", ORDERS[:-1])
+    # The node refuses a message id without a record key, so the job must give this order one.
+    records.send(brokers, "orders", [("", ORDERS[-1], {})])
     trial.wait_for("the orders", lambda: records.values(brokers, "orders"), sorted(ORDERS))
     job, commit = trial.start("spark", command), trial.scratch / "reminders/commits/0"
     trial.wait_for("the commit of the first batch", commit.exists, True)

@@ -26,7 +26,7 @@ def run(trial: Trial) -> object:
     brokers, libraries = trial.brokers, installed("spring/deps")
     guide = Guide("frameworks/spring.md", {ADDRESS: brokers.bootstrap})
     for topic in ("orders", "reminders"):
-        records.create(brokers, topic)
+        records.create(brokers, topic, 6)
     records.send_input(brokers, "orders", UNPAID + PAID)
     trial.write("application.properties", guide.block("properties"), "logging.level.root=warn")
     program = trial.start("spring", java(libraries, "shop.Shop", jar=trial.compile(guide.block("java"), libraries)))

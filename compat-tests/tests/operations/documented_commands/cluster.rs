@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use compat_tests::{nodes::Nodes, tool};
 
-use super::{examples, in_shell, page};
+use super::{SIX_PARTITIONS, examples, in_shell, page};
 
 /// The node that the page kills.
 const KILLED: usize = 1;
@@ -36,7 +36,7 @@ async fn check(path: &str) {
         tool::skip("there is no kcat");
         return;
     }
-    let mut cluster = Nodes::start(&[]).unwrap();
+    let mut cluster = Nodes::start(&[SIX_PARTITIONS]).unwrap();
     let addresses = [1, 2, 3].map(|id| {
         (
             format!("127.0.0.{id}:"),

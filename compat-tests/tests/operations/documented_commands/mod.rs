@@ -21,6 +21,8 @@ use compat_tests::{
 
 /// The Kafka, HTTP and gRPC addresses in the pages. They are replaced by those of the test's node.
 const ADDRESSES: [&str; 3] = ["127.0.0.1:9092", "127.0.0.1:9644", "127.0.0.1:9095"];
+/// The examples must work with several partitions, where a topic refuses more records than with one.
+const SIX_PARTITIONS: &str = "num.partitions=6";
 /// Commands in the pages, and what runs instead: `make demo` would build a release, and `make test` would run this test again.
 /// `cluster health` fails if the disk of the machine is nearly full.
 const REPLACED: [(&str, &str); 3] = [
@@ -66,12 +68,16 @@ fn examples(page: &str) -> Vec<Example> {
     examples
 }
 
-/// Replaces what differs from run to run: times in milliseconds (numbers of 13 digits) and the release.
+/// Replaces what differs from run to run: times in milliseconds (numbers of 13 digits), partitions as in `todo[0]`, and the release.
 fn masked(text: &str) -> String {
     let mut masked = String::new();
     for part in text.split_inclusive(|c: char| !c.is_ascii_digit()) {
         let digits = part.trim_end_matches(|c: char| !c.is_ascii_digit());
-        let shown = if digits.len() == 13 { "TIME" } else { digits };
+        let shown = match digits.len() {
+            13 => "TIME",
+            1.. if part.ends_with(']') => "N",
+            _ => digits,
+        };
         masked.push_str(shown);
         masked.push_str(&part[digits.len()..]);
     }
@@ -111,7 +117,7 @@ struct Shell {
 
 impl Shell {
     fn start() -> Self {
-        let broker = Broker::start(&[]).unwrap();
+        let broker = Broker::start(&[SIX_PARTITIONS]).unwrap();
         Self {
             broker,
             other: None,
@@ -259,7 +265,7 @@ fn the_page_on_operations() {
 fn the_page_on_replay() {
     let orders = [
         "chronosctl topic create orders",
-        "seq 200 | kcat -P -b 127.0.0.1:9092 -t orders -H colour=red",
+        "seq 200 | kcat -P -b 127.0.0.1:9092 -t orders -p 0 -H colour=red",
     ];
     check("docs/using/replay.md", &orders);
 }
@@ -280,7 +286,7 @@ fn the_page_on_troubleshooting() {
 // pytest: slow
 #[tokio::test(flavor = "multi_thread")]
 async fn the_page_on_forwarding() {
-    let kafka = KafkaPeer::start(&["num.partitions=1"]).await.unwrap();
+    let kafka = KafkaPeer::start(&[SIX_PARTITIONS]).await.unwrap();
     let mut shell = Shell::start();
     shell.other = Some(("localhost:19092", kafka.address()));
     check_examples(&shell, &page("docs/using/beside-kafka.md"));
@@ -312,5 +318,6 @@ fn a_page_is_read_as_people_read_it() {
         [example("a \\\n    b  # c", &["1 x"]), example("d", &[])]
     );
     assert_eq!(masked("7 a=1795571677983, 42"), "7 a=TIME, 42");
+    assert_eq!(masked("todo[5] held, id 0 []"), "todo[N] held, id 0 []");
     assert_eq!(masked("ready version=0.1.0"), "ready version=RELEASE");
 }

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from backups.steps import SMALL, back_up, ctl, folder_settings, new_node, restored, values
-from harness.clients import consumer, create_topic, header, read_all, send_all
+from harness.clients import ANY_PARTITIONER, consumer, create_topic, header, read_all, send_all
 from harness.cluster import Cluster
 from harness.environment import chronosctl
 from harness.node import Node
@@ -115,7 +115,7 @@ def test_a_merge_skips_and_repeats_nothing_or_is_refused(scratch: Path) -> None:
 
 def test_a_restore_takes_no_free_id_and_moves_no_key(scratch: Path) -> None:
     with new_node(scratch, folder_settings(scratch)) as node:
-        create_topic(node.kafka, "t", 2, {"retention.ms": "60000"})
+        create_topic(node.kafka, "t", 2, {"retention.ms": "60000", **ANY_PARTITIONER})
         send_all(node.kafka, "t", ["without a key"], headers={ID: "free"})
         ctl(node, "dedup", "forget", "t", "free")
         ctl(node, "topic", "alter", "t", "-c", "cleanup.policy=compact")

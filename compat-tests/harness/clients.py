@@ -11,6 +11,8 @@ from harness.waiting import wait_until
 
 # Without this setting, a new producer often waits a second for its id.
 CONNECT_AT_ONCE = {"enable.sparse.connections": False}
+# The setting of a topic for a test that chooses the partitions of schedule keys or message ids itself.
+ANY_PARTITIONER = {"chronos.schedule.partitioner": "any"}
 
 
 def crc(value):

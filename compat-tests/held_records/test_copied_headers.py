@@ -8,7 +8,7 @@ import pytest
 from confluent_kafka import KafkaError
 from confluent_kafka.admin import NewTopic
 
-from harness.clients import CONNECT_AT_ONCE, create_topic, header, producer
+from harness.clients import ANY_PARTITIONER, CONNECT_AT_ONCE, create_topic, header, producer
 from harness.cluster import Cluster
 from harness.commands import records, refusal, rows
 from harness.waiting import WAIT_S, now_ms, wait_until
@@ -136,8 +136,8 @@ def test_a_bad_record_is_set_aside_and_its_neighbors_are_stored(cluster: Cluster
 
 
 def test_a_cancel_in_another_partition_than_its_schedule_changes_nothing(cluster: Cluster, name: str) -> None:
-    """A program may send a cancel to each partition, and a one-time record may be in any partition."""
-    create_topic(cluster.bootstrap, name, 3)
+    """With any partitioner, a program may send a cancel to each partition, and a one-time record may be in any partition."""
+    create_topic(cluster.bootstrap, name, 3, ANY_PARTITIONER)
     [schedule] = rows(cluster, "schedule", "upsert", "-t", name, "-s", "daily", "--repeat", "0 9 1 1 *", "--key", "ann", "--value", "v")
     cancel = {"chronos-cancel": "key"}
     for partition in {0, 1, 2} - {schedule["partition"]}:

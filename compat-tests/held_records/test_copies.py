@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from harness.clients import create_topic, header, producer, read_all
+from harness.clients import ANY_PARTITIONER, create_topic, header, producer, read_all
 from harness.cluster import Cluster
 from harness.node import Node
 from harness.waiting import WAIT_S, now_ms, wait_until
@@ -46,7 +46,7 @@ def held(node: Node, topic: str) -> list[tuple[str, int]]:
 
 
 def test_a_request_is_undone_once_through_any_node_and_leader(cluster: Cluster, name: str) -> None:
-    create_topic(cluster.bootstrap, name, 2)
+    create_topic(cluster.bootstrap, name, 2, ANY_PARTITIONER)
     first = cluster.nodes[0]
     send(first, name, {str(number): {**LATER, KEY: str(number), ID: f"id-{number}"} for number in range(600)})
     run(first, "cancel", name, "-p", "0", "5")

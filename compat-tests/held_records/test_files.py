@@ -6,7 +6,7 @@ import json
 from pathlib import Path
 from typing import Any
 
-from harness.clients import create_topic
+from harness.clients import ANY_PARTITIONER, create_topic
 from harness.cluster import Cluster
 from harness.commands import records, refusal, rows
 from harness.waiting import WAIT_S, now_ms, wait_until
@@ -85,7 +85,7 @@ def test_a_second_import_doubles_revives_and_replaces_nothing_on_the_next_leader
 
 
 def test_a_timer_is_known_in_each_partition_and_can_be_imported_as_new(cluster: Cluster, name: str, scratch: Path) -> None:
-    create_topic(cluster.bootstrap, name, 4, {"chronos.schedule.partitioner": "any"})
+    create_topic(cluster.bootstrap, name, 4, ANY_PARTITIONER)
     offsets(cluster.bootstrap, name, *((key, {KEY: key, AFTER: "1h"}) for key in "abcd"))
     lines = [{"schedule_key": key, "due": now_ms() + HOUR_MS} for key in "abcdefghijkl"]
 
@@ -114,7 +114,7 @@ def test_apply_keeps_pauses_and_ends_and_prunes_only_schedules_with_its_prefix(c
 
     assert apply() == ["created"] * 4
     rows(cluster, "schedule", "upsert", "-t", name, "-s", "other", "--repeat", "@daily", "-v", "v")
-    offsets(cluster.bootstrap, name, ("once", {KEY: "git/once", AFTER: "1h"}))
+    rows(cluster, "produce", name, "-s", "git/once", "-v", "once", "--deliver-after", "1h")
     rows(cluster, "schedule", "pause", "-t", name, "-s", "git/paused")
     rows(cluster, "schedule", "fire", "-t", name, "-s", "git/ended")
     wait_until("the delivery", lambda: records(cluster, name, 3), WAIT_S)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from harness.clients import create_topic
+from harness.clients import ANY_PARTITIONER, create_topic
 from harness.cluster import Cluster
 from harness.commands import records, refusal, rows
 from harness.waiting import WAIT_S, now_ms, wait_until
@@ -25,7 +25,7 @@ FATES = {
 
 
 def test_each_fate_of_a_key_is_known_after_a_failover(cluster: Cluster, name: str) -> None:
-    create_topic(cluster.bootstrap, name, PARTITIONS, {"chronos.invalid.headers": "set-aside"})
+    create_topic(cluster.bootstrap, name, PARTITIONS, {"chronos.invalid.headers": "set-aside", **ANY_PARTITIONER})
 
     def run(command: str, key: str, *words: str) -> list[dict[str, object]]:
         return rows(cluster, "schedule", command, "-t", name, "-s", key, *words)

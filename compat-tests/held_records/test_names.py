@@ -8,11 +8,12 @@ from pathlib import Path
 from typing import Any
 
 from backups.steps import ctl
-from harness.clients import CONNECT_AT_ONCE, create_topic, producer
+from harness.clients import ANY_PARTITIONER, CONNECT_AT_ONCE, create_topic, producer
 from harness.cluster import Cluster
 from harness.commands import rows
+from harness.fixtures import node_of_fixture
 from harness.node import Node
-from harness.waiting import WAIT_S, wait_until
+from harness.waiting import WAIT_S, now_ms, wait_until
 
 from .test_copied_headers import AFTER, ID, KEY, fail_over, held
 
@@ -84,7 +85,7 @@ def test_a_topic_learns_its_partitioner_and_refuses_commands_that_would_miss(clu
 
 def test_a_topic_that_cannot_refuse_reports(node: Node, scratch: Path) -> None:
     for topic in "missed", "everywhere", "grown":
-        create_topic(node.kafka, topic, 2, {PARTITIONER: "any", "chronos.schedule.partition.check": "false"})
+        create_topic(node.kafka, topic, 2, {**ANY_PARTITIONER, "chronos.schedule.partition.check": "false"})
         ctl(node, "produce", topic, "-p", 0, "-s", "k", "-v", "v", "--deliver-after", "1h")
     for topic, partition in ("everywhere", 1), ("everywhere", 0), ("missed", 1):
         ctl(node, "produce", topic, "-p", partition, "-s", "k", "-H", f"{CANCEL}=key")
@@ -109,16 +110,19 @@ def test_a_topic_that_cannot_refuse_reports(node: Node, scratch: Path) -> None:
     assert not misplaced(node, "everywhere") and not misplaced(node, "grown")
 
 
-def test_a_topic_does_not_grow_while_that_would_break_a_name(node: Node) -> None:
+def test_a_topic_does_not_grow_while_that_would_break_a_name(node: Node, scratch: Path) -> None:
     def obstacle(topic: str) -> str:
         return node.ctl("topic", "grow", topic, "2").stderr
 
-    for topic in "ids", "ended", "open":
+    for topic in "ids", "imported", "ended", "open":
         create_topic(node.kafka, topic)
     assert not refused(node.kafka, "ids", [(None, {ID: "1"}, -1)])
     assert "message ids of producers" in obstacle("ids") and "schedule export" in obstacle("ids")
     ctl(node, "dedup", "forget", "ids", "1")
     assert not obstacle("ids")
+    (scratch / "file").write_text(json.dumps({"message_id": "1", "due": now_ms() + 3_600_000}))
+    ctl(node, "schedule", "import", "-t", "imported", "-f", scratch / "file")
+    assert "message ids of producers" in obstacle("imported")
 
     client = producer(node.kafka, **CONNECT_AT_ONCE, **{"transactional.id": "t"})
     client.init_transactions(WAIT_S)
@@ -131,3 +135,26 @@ def test_a_topic_does_not_grow_while_that_would_break_a_name(node: Node) -> None
 
     ctl(node, "produce", "ended", "-s", "k", "-v", "v", "--repeat", "@every 1s", "--count", 1)
     wait_until("the schedule has ended", lambda: "ended schedules" in obstacle("ended"), WAIT_S, 0.2)
+
+    # After an unchecked growth, an upsert still reaches its schedule.
+    ctl(node, "topic", "alter", "ended", "-c", "chronos.schedule.partition.check=false")
+    upserts = [("schedule", "upsert", "-t", "ended", "-s", key, "--repeat", "@yearly", "-v", "v") for key in "abc"]
+    for command in [*upserts, ("topic", "grow", "ended", 50), *upserts]:
+        ctl(node, *command)
+    assert [row["partition"] for row in node.rows("schedule", "list", "-t", "ended")] == [0, 0, 0]
+
+
+def write_fixture(node: Node) -> None:
+    """Leaves each kind of change of what a topic has learned."""
+    create_topic(node.kafka, "t", 2)
+    ctl(node, "topic", "alter", "t", "-c", f"{LEARNED}=java,librdkafka")
+    assert not refused(node.kafka, "t", named({CANCEL: "key"}))
+    ctl(node, "topic", "grow", "t", 3)
+    assert not refused(node.kafka, "t", named({AFTER: "3000d"}, "customer of "))
+
+
+def test_the_fixture_keeps_what_its_topic_has_learned(scratch: Path) -> None:
+    with node_of_fixture("v0.5.0-partitioner", scratch, [], write_fixture) as node:
+        assert learned(node, "t") == "librdkafka"
+        # The keys of the held records differ, so these cancels ask the other partitions.
+        assert refused(node.kafka, "t", named({CANCEL: "key"}))

@@ -13,7 +13,7 @@ import pytest
 from confluent_kafka import KafkaError
 from confluent_kafka.admin import NewTopic
 
-from harness.clients import CONNECT_AT_ONCE, create_topic, header, producer
+from harness.clients import ANY_PARTITIONER, CONNECT_AT_ONCE, create_topic, header, producer
 from harness.cluster import Cluster, Links
 from harness.commands import records, refusal, rows
 from harness.waiting import WAIT_S, now_ms, wait_until
@@ -150,7 +150,7 @@ def test_any_node_changes_a_schedule_by_its_key(cluster: Cluster, name: str) -> 
 @pytest.mark.slow
 def test_a_schedule_stays_in_one_partition(cluster: Cluster, name: str) -> None:
     """Even with any partitioner, other partitions and more partitions are refused. One-time keys that are held twice are found."""
-    create_topic(cluster.bootstrap, name, 3, {"chronos.schedule.partitioner": "any"})
+    create_topic(cluster.bootstrap, name, 3, ANY_PARTITIONER)
     keys = [f"key-{number:04}" for number in range(2500)]
     client = producer(cluster.bootstrap, partitioner="murmur2_random", **CONNECT_AT_ONCE)
     for key in keys:

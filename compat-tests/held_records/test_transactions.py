@@ -9,7 +9,7 @@ import pytest
 from confluent_kafka import KafkaException, Producer
 from confluent_kafka.admin import NewTopic
 
-from harness.clients import create_topic, producer
+from harness.clients import ANY_PARTITIONER, create_topic, producer
 from harness.cluster import Cluster
 from harness.commands import records, refusal, rows
 from harness.fixtures import node_of_fixture
@@ -89,7 +89,7 @@ def test_an_open_transaction_delays_only_its_own_keys(cluster: Cluster, name: st
 def test_a_command_that_waits_for_a_transaction_doubles_no_record_of_another_partition(cluster: Cluster, name: str) -> None:
     first, second, frozen = cluster.nodes
     client = transactional(cluster.bootstrap, name)
-    cluster.admin.create_topics([NewTopic(name, 2, replica_assignment=[[first.number, frozen.number], [second.number, frozen.number]])])[name].result(WAIT_S)
+    cluster.admin.create_topics([NewTopic(name, 2, replica_assignment=[[first.number, frozen.number], [second.number, frozen.number]], config=ANY_PARTITIONER)])[name].result(WAIT_S)
     later = producer(cluster.bootstrap, **{"request.timeout.ms": 200, "socket.timeout.ms": 1000, "batch.num.messages": 1})
     for partition in range(2):
         later.produce(name, "known", partition=partition)

@@ -11,6 +11,7 @@ mod visible;
 use bytes::Bytes;
 use common::{
     effect::Effect,
+    key_use::is_id_of_producer,
     units::{DueTime, ScheduleId, TimestampMs},
 };
 use kafka_protocol::indexmap::IndexMap;
@@ -208,7 +209,11 @@ impl<'a> Split<'a> {
             }
             return Ok(Effect::Duplicate);
         }
-        let keys_differ = (key.as_ref()).is_some_and(|key| self.note_key(record, &parsed, key));
+        // A schedule that must have Java's partitioner says nothing about that of the other records.
+        let is_apart = matches!(timing, Timing::Recurring(_))
+            && (rules.schedules.as_ref()).is_some_and(|of_topic| of_topic.schedules_need_java);
+        let keys_differ =
+            is_apart || (key.as_ref()).is_some_and(|key| self.note_key(record, &parsed, key));
         if let (Some(id), Some(of_topic)) = (message_id, &rules.schedules)
             && rules.message_ids.is_some()
             && !sent.has_copied_id()
@@ -271,6 +276,7 @@ impl<'a> Split<'a> {
             self.rest.leave_out(at);
             return Ok(Effect::Duplicate);
         }
+        self.placements.has_message_ids |= id.is_some_and(is_id_of_producer);
         self.store((record, at), sent, None, None)
     }
 
@@ -312,7 +318,7 @@ impl<'a> Split<'a> {
         &mut self,
         record: &RecordRef<'_>,
         parsed: &ChronosHeaders<'_>,
-        key: &[u8],
+        key: &Bytes,
     ) -> bool {
         let of_topic = self.rules.schedules.as_ref();
         // The schedule key of a long record key is its hash.

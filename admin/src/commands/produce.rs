@@ -3,7 +3,6 @@
 mod report;
 
 use std::{
-    collections::HashMap,
     ffi::OsString,
     fs,
     io::{self, BufRead, BufReader, IsTerminal, Read, stdin},
@@ -30,8 +29,7 @@ use clap::{
 };
 use common::{
     partitioner::{
-        LEARNED_SETTING, PARTITION_CHECK, PARTITIONER_SETTING, Partitioner, PartitionerSetting,
-        Partitioners,
+        LEARNED_SETTING, PARTITIONER_SETTING, Partitioner, PartitionerSetting, Partitioners,
     },
     record_defaults::KEY_SETTING,
 };
@@ -64,7 +62,7 @@ pub struct ProduceArgs {
     /// The partition [default: chosen by the key, or else by the message id]
     #[arg(short, long)]
     pub partition: Option<i32>,
-    /// Choose the partition of the key as this client does [default: the topic's; if that has none yet, java for a schedule key, and otherwise librdkafka]
+    /// Choose the partition of the key as this client does [default: the topic's for a schedule key, at first java; otherwise librdkafka, unless the topic names one]
     #[arg(long, value_name = "CLIENT", conflicts_with = "partition", value_parser = partitioner_parser())]
     pub partitioner: Option<Partitioner>,
     /// A header; may be given several times
@@ -125,11 +123,29 @@ pub(super) async fn run(
     mut args: ProduceArgs,
 ) -> anyhow::Result<ExitCode> {
     let mut producer = Producer::open(bootstrap, &args.topic, args.partition).await?;
+    let settings = producer.settings().await;
+    let setting = |name: &str| settings.get(name).map_or("", |value| value.trim());
+    let has_key_option = args.schedule_key.is_some();
     add_options_as_headers(&mut args);
     let cancels_by_key =
         last_header(&args, CANCEL).is_some_and(|what| what.eq_ignore_ascii_case(b"key"));
+    let is_named = has_key_option
+        || cancels_by_key
+        || last_header(&args, REPEAT).is_some()
+        || setting(KEY_SETTING).eq_ignore_ascii_case("true");
     let schedule_key = last_header(&args, SCHEDULE_KEY).map(|key| OsString::from_vec(key.to_vec()));
-    args.key = args.key.or(schedule_key);
+    let of_topic = PartitionerSetting::of(setting(PARTITIONER_SETTING)).of_own_writer(
+        Partitioners::listed(setting(LEARNED_SETTING)),
+        is_named || schedule_key.is_some(),
+        if is_named {
+            Partitioner::Java
+        } else {
+            Partitioner::Librdkafka
+        },
+    );
+    args.key = args
+        .key
+        .or(schedule_key.filter(|_| is_named || args.partitioner.is_some()));
     let cancels = last_header(&args, CANCEL).is_some();
     let cancels_by_id = cancels && !cancels_by_key;
     let is_placed = args.partition.is_some() || args.key.is_some() || producer.partitions == 1;
@@ -138,13 +154,10 @@ pub(super) async fn run(
         "each partition of {} has its own schedule ids; name that of the record with --partition",
         args.topic
     );
-    let settings = producer.settings().await;
     let mut sender = Sender {
         producer,
         args: &args,
-        partitioner: args
-            .partitioner
-            .unwrap_or_else(|| partitioner_for(&args, &settings)),
+        partitioner: args.partitioner.unwrap_or(of_topic),
         format,
     };
     match (&args.value, &args.file) {
@@ -159,28 +172,6 @@ pub(super) async fn run(
         }
     }
     Ok(ExitCode::SUCCESS)
-}
-
-/// Returns the partitioner for the records of the options, in a topic with these settings.
-fn partitioner_for(args: &ProduceArgs, settings: &HashMap<String, String>) -> Partitioner {
-    let value = |name: &str| settings.get(name).map_or("", |value| value.trim());
-    let is_true = |name: &str| value(name).eq_ignore_ascii_case("true");
-    let setting = PartitionerSetting::of(value(PARTITIONER_SETTING));
-    // The resend of a message id must reach the same partition, whatever the topic learns meanwhile.
-    let learned = match args.key {
-        Some(_) => Partitioners::listed(value(LEARNED_SETTING)),
-        None => Partitioners::ALL,
-    };
-    let takes_any = setting == PartitionerSetting::Any;
-    if takes_any && last_header(args, REPEAT).is_some() && is_true(PARTITION_CHECK) {
-        return Partitioner::Java;
-    }
-    let usual = if last_header(args, SCHEDULE_KEY).is_some() || is_true(KEY_SETTING) {
-        Partitioner::Java
-    } else {
-        Partitioner::Librdkafka
-    };
-    setting.partitioners(learned).choose(usual)
 }
 
 impl<'a> Sender<'a> {
@@ -202,7 +193,12 @@ impl<'a> Sender<'a> {
     async fn send(&mut self, records: &[Record<'_>]) -> Result<Vec<Ack>, NotAcked> {
         let (args, partitioner) = (self.args, self.partitioner);
         let key = args.key.as_deref().map(OsStrExt::as_bytes);
-        let key = key.filter(|key| !key.is_empty() || partitioner != Partitioner::Librdkafka);
+        let schedule_key = last_header(args, SCHEDULE_KEY);
+        // librdkafka treats an empty key as none, and so does the node beside a schedule key.
+        let hashes_empty = partitioner != Partitioner::Librdkafka && schedule_key.is_none();
+        let key = key
+            .filter(|key| !key.is_empty() || hashes_empty)
+            .or(schedule_key);
         // Only the partition that has got a message id knows it. Without a key and an id, any partition is right.
         let key = key.or_else(|| last_header(args, MESSAGE_ID));
         let random = Uuid::new_v4();

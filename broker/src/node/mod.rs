@@ -29,7 +29,7 @@ use data_plane::{
     auth::{Auth, OpenListeners},
     capacity::Capacity,
     for_tests::{self, ForTests},
-    key_placements::{Findings, NoteTurns, missed_cancels},
+    key_placements::{Findings, Notes, missed_cancels},
 };
 use delivery::Sessions;
 use housekeeping::{retention, unused_memory::return_unused_memory};
@@ -178,7 +178,7 @@ impl Node {
             metrics,
             demand: parking_lot::Mutex::default(),
             key_findings: Findings::default(),
-            note_turns: NoteTurns::default(),
+            key_notes: Notes::default(),
         });
         membership::set_call_handler(member.as_ref(), &broker);
         bootstrap.apply(&broker, data_dir.path()).await?;

@@ -56,7 +56,8 @@ async fn produce(bootstrap: &str, numbers: std::ops::Range<i32>, held: bool) -> 
                 value: Some(&due),
             });
         }
-        let record = FutureRecord::<(), _>::to(TOPIC)
+        let record = FutureRecord::to(TOPIC)
+            .key(&text)
             .partition(number % PARTITIONS)
             .payload(&text)
             .headers(headers);

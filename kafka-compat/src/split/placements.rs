@@ -1,5 +1,6 @@
 //! Notes where the records with schedule keys and message ids lie. The caller compares that with the partitioners of the topic (ADR 37).
 
+use bytes::Bytes;
 use common::{
     headers::{PULLED_FROM, PULLED_ID_PREFIX, SCHEDULER_KEY},
     key_use::KeyUse,
@@ -12,7 +13,7 @@ use crate::records::ScheduleRules;
 /// Where the records of a batch lie.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Placements {
-    /// The records and cancels with a schedule key, in order. Of those with the same partitioners, only the first is listed.
+    /// The records and cancels with a schedule key, in order.
     pub keyed: Vec<Placement>,
     /// Whether a held record has a record key that differs from its schedule key.
     pub keys_differ: bool,
@@ -23,10 +24,12 @@ pub struct Placements {
 }
 
 /// A record or a cancel with a schedule key.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Placement {
     /// The place of the record in its batch.
     pub offset_delta: i32,
+    /// The schedule key.
+    pub key: Bytes,
     /// The partitioners that would have sent the record to its partition; `None` if it needs a record key, and has none.
     pub agreeing: Option<Partitioners>,
 }
@@ -45,10 +48,20 @@ pub(super) fn record_key<'a>(record: &RecordRef<'a>) -> Option<&'a [u8]> {
 }
 
 impl Placements {
+    /// Returns whether the records tell the topic nothing.
+    pub fn is_empty(&self) -> bool {
+        self.keyed.is_empty() && !self.keys_differ && !self.has_message_ids
+    }
+
+    /// Leaves out the records whose schedule keys the partition holds. They reach their records, whatever has chosen the partition.
+    pub fn leave_out_held(&mut self, is_held: impl Fn(&Bytes) -> bool) {
+        (self.keyed).retain(|placement| placement.agreeing.is_none() || !is_held(&placement.key));
+    }
+
     /// Returns the facts for the metadata; `None` if no record has a schedule key or a producer's message id.
     pub fn key_use(&self) -> Option<KeyUse> {
         let sets = (self.keyed.iter()).map(|it| it.agreeing.unwrap_or(Partitioners::NONE));
-        (!self.keyed.is_empty() || self.has_message_ids).then(|| KeyUse {
+        (!self.is_empty()).then(|| KeyUse {
             partitioners: sets.fold(Partitioners::ALL, |all, set| all & set),
             keys_differ: self.keys_differ,
             has_message_ids: self.has_message_ids,
@@ -59,19 +72,18 @@ impl Placements {
     pub(super) fn add_key(
         &mut self,
         record: &RecordRef<'_>,
-        schedule_key: &[u8],
+        schedule_key: &Bytes,
         rules: &ScheduleRules,
     ) -> bool {
         let (index, count) = (rules.partition, rules.partition_count);
         let may_lack_key = rules.places_keyless || count < 2;
-        let key = record_key(record).or(may_lack_key.then_some(schedule_key));
+        let key = record_key(record).or(may_lack_key.then_some(schedule_key.as_ref()));
         let agreeing = key.map(|key| Partitioners::agreeing(key, index, count));
-        if self.keyed.iter().all(|known| known.agreeing != agreeing) {
-            self.keyed.push(Placement {
-                offset_delta: record.offset_delta,
-                agreeing,
-            });
-        }
+        self.keyed.push(Placement {
+            offset_delta: record.offset_delta,
+            key: schedule_key.clone(),
+            agreeing,
+        });
         count > 1 && key != Some(schedule_key)
     }
 

@@ -2,7 +2,13 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::partitioner::Partitioners;
+use crate::{headers::PULLED_ID_PREFIX, partitioner::Partitioners};
+
+/// Returns whether a stored message id is that of a producer, and not one of an import, a copy or a pull job.
+pub fn is_id_of_producer(id: &[u8]) -> bool {
+    let own = ["import/", "copy/", PULLED_ID_PREFIX];
+    !own.iter().any(|prefix| id.starts_with(prefix.as_bytes()))
+}
 
 /// The facts that the metadata must have before some records are appended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -30,7 +36,9 @@ impl KeyUse {
         index: usize,
         count: usize,
     ) -> Self {
-        let key = record_key.unwrap_or(schedule_key);
+        let key = record_key
+            .filter(|key| !key.is_empty())
+            .unwrap_or(schedule_key);
         Self {
             partitioners: Partitioners::agreeing(key, index, count),
             keys_differ: key != schedule_key,

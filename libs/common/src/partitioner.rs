@@ -96,10 +96,9 @@ impl Partitioners {
         (Partitioner::ALL.into_iter()).filter(move |it| self.contains(*it))
     }
 
-    /// Returns the partitioner of a writer that follows a topic: its `usual` one if the set has that, and otherwise the first.
-    pub fn choose(self, usual: Partitioner) -> Partitioner {
-        let other = self.iter().next().filter(|_| !self.contains(usual));
-        other.unwrap_or(usual)
+    /// Returns the first partitioner; Java's for the empty set.
+    pub fn first(self) -> Partitioner {
+        self.iter().next().unwrap_or(Partitioner::Java)
     }
 
     /// Returns the names with a separator between them.
@@ -164,6 +163,21 @@ impl PartitionerSetting {
             Self::Auto | Self::Any => learned,
         }
     }
+
+    /// Returns the partitioner of one of our own writers, which has a `usual` one. Only a record with a schedule key follows what the topic has `learned`: the
+    /// resend of another record must reach the same partition, whatever the topic learns meanwhile.
+    pub fn of_own_writer(
+        self,
+        learned: Partitioners,
+        has_schedule_key: bool,
+        usual: Partitioner,
+    ) -> Partitioner {
+        match self {
+            Self::Named(partitioner) => partitioner,
+            Self::Auto if has_schedule_key => learned.first(),
+            Self::Auto | Self::Any => usual,
+        }
+    }
 }
 
 /// Computes the 32-bit FNV-1a hash.
@@ -207,15 +221,22 @@ mod tests {
     }
 
     #[test]
-    fn a_writer_keeps_its_partitioner_until_the_topic_rules_it_out() {
-        let (java, librdkafka) = (Partitioner::Java, Partitioner::Librdkafka);
-        assert_eq!(Partitioners::ALL.choose(librdkafka), librdkafka);
-        let others = Partitioners::listed("sarama, librdkafka");
-        assert_eq!(others.join(","), "librdkafka,sarama");
-        assert_eq!(others.choose(java), librdkafka);
-        assert_eq!(PartitionerSetting::of("auto").partitioners(others), others);
-        let named = PartitionerSetting::of(" java").partitioners(others);
-        assert_eq!(named.choose(librdkafka), java);
+    fn only_schedule_keys_follow_what_a_topic_has_learned() {
+        let learned = Partitioners::listed("sarama, librdkafka");
+        assert_eq!(learned.join(","), "librdkafka,sarama");
+        for (setting, expected) in [
+            ("auto", ["java", "librdkafka"]),
+            (" sarama", ["sarama", "sarama"]),
+            ("any", ["java", "java"]),
+        ] {
+            let setting = PartitionerSetting::of(setting);
+            let chosen = [false, true].map(|named| {
+                setting
+                    .of_own_writer(learned, named, Partitioner::Java)
+                    .name()
+            });
+            assert_eq!(chosen, expected);
+        }
     }
 
     /// Source: Apache Kafka, `UtilsTest.testMurmur2`.

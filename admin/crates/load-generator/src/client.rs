@@ -15,11 +15,13 @@ use admin_client::{
     kafka::{Reader, TokenSource},
 };
 use anyhow::{Context, ensure};
+use common::{applied, headers::APPLIED};
 use rdkafka::{
     ClientConfig, ClientContext, Statistics,
     client::OAuthToken,
     config::RDKafkaLogLevel,
     error::{KafkaError, RDKafkaErrorCode},
+    message::{Header, OwnedHeaders},
     producer::{BaseProducer, BaseRecord, DeliveryResult, Producer as _, ProducerContext},
 };
 
@@ -241,10 +243,15 @@ pub(super) fn send(producer: &Producer, mut record: Record<'_>) -> anyhow::Resul
 /// Sends one record to each partition, so that connections are open and the producer has its id before the measurement.
 pub(super) fn warm_up(producer: &Producer, topic: &Topic, value: &[u8]) -> anyhow::Result<()> {
     for partition in 0..topic.partitions {
-        // A compacted topic refuses records without a key.
+        // A compacted topic refuses records without a key. With the mark, the topic neither delays the record nor takes its key for a schedule key.
+        let mark = Header {
+            key: APPLIED,
+            value: Some(&applied::RESTORED),
+        };
         let record = Record::with_opaque_to(&topic.name, WARMS_UP)
             .key(b"warm-up".as_slice())
             .partition(partition)
+            .headers(OwnedHeaders::new().insert(mark))
             .payload(value);
         send(producer, record)?;
     }

@@ -19,7 +19,7 @@ use crate::{
     api::{FetchSessions, in_flight::InFlight, partition_limit::PartitionLimit},
     auth::{Auth, Caller},
     for_tests::ForTests,
-    key_placements::{Findings, NoteTurns},
+    key_placements::{Findings, Notes},
 };
 
 /// How long a request waits for the latest metadata. A controller on a slow link needs a few round trips.
@@ -58,8 +58,8 @@ pub struct Broker {
     pub demand: parking_lot::Mutex<std::collections::HashMap<common::units::TopicId, u64>>,
     /// The misplaced records that this node has accepted.
     pub key_findings: Findings,
-    /// Lets one batch of a topic at a time tell the metadata about its schedule keys.
-    pub note_turns: NoteTurns,
+    /// The notes about schedule keys that this node proposes.
+    pub key_notes: Notes,
     /// The consumer groups.
     pub groups: Groups,
     /// The share partitions that this node leads.

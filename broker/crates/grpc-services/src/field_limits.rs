@@ -36,6 +36,7 @@ pub const BYTES_MAX: [(usize, &[&str]); 4] = [
             "missed",
             "name",
             "names",
+            "partitioner",
             "prefix",
             "request_id",
             "reset",

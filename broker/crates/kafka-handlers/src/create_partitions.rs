@@ -157,8 +157,9 @@ async fn grow(
     };
     for (entry, outcome) in accepted.into_iter().zip(outcomes) {
         entry.result = match outcome {
-            // Another client has added partitions or sent a schedule key, or has deleted the topic and may have created it again. The entry is checked again.
-            Ok(Outcome::OtherPartitions | Outcome::Unsealed | Outcome::NoSuchTopic) => None,
+            // Another client has added partitions, or has deleted the topic and may have created it again. The entry is checked again.
+            Ok(Outcome::OtherPartitions | Outcome::NoSuchTopic) => None,
+            Ok(Outcome::Unsealed) => Some(Err(key_placement::busy())),
             outcome => Some(outcome.map(|_| ())),
         };
     }

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use common::{
-    key_use::KeyUse,
     partitioner::{
         LEARNED_SETTING, PARTITIONER_SETTING, Partitioner, PartitionerSetting, Partitioners,
     },
@@ -60,31 +59,43 @@ async fn propose(
     proposed.await.map_err(|error| not_changed(&error))
 }
 
-/// Returns what a topic has in use. If `is_free` accepts that, also returns a seal which the topic keeps until its next schedule key or message id. A `dry_run`
-/// seals nothing.
-async fn survey(
+/// Returns the error for a change that has lost its seal.
+pub(super) fn busy() -> Refused {
+    let why = "Producers have sent schedule keys or message ids during the change. Stop them, and try again.";
+    (Kafka::PolicyViolation, why.to_owned())
+}
+
+async fn in_use(broker: &Broker, topic: TopicId) -> Result<InUse, Refused> {
+    let in_use = leaders::in_use(broker, topic).await;
+    in_use.map_err(|why| not_known(&why))
+}
+
+/// Fails if `check` refuses what a topic has in use. Returns a seal which proves that result for as long as the topic keeps it. A `dry_run` seals nothing.
+async fn check_and_seal(
     broker: &Broker,
     topic: TopicId,
-    is_free: impl Fn(InUse) -> bool,
+    check: impl Fn(InUse) -> Result<(), Refused>,
     dry_run: bool,
-) -> Result<(InUse, Option<Seal>), Refused> {
-    loop {
-        let image = broker.metadata.image();
-        let found = image.topic_by_id(topic).ok_or_else(|| {
-            (
-                Kafka::UnknownTopicOrPartition,
-                "The topic was deleted.".to_owned(),
-            )
-        })?;
-        let seal = found.key_placement.seal;
-        let in_use = leaders::in_use(broker, topic)
-            .await
-            .map_err(|why| not_known(&why))?;
-        if seal.is_some() || dry_run || !is_free(in_use) {
-            return Ok((in_use, seal));
-        }
-        propose(broker, topic, PlacementChange::Seal).await?;
+) -> Result<Option<Seal>, Refused> {
+    let seal = || {
+        broker
+            .metadata
+            .image()
+            .topic_by_id(topic)?
+            .key_placement
+            .seal
+    };
+    let before = seal();
+    check(in_use(broker, topic).await?)?;
+    if before.is_some() || dry_run {
+        return Ok(before);
     }
+    if propose(broker, topic, PlacementChange::Seal).await? == Outcome::NoSuchTopic {
+        return Ok(None);
+    }
+    let sealed = seal().ok_or_else(busy)?;
+    check(in_use(broker, topic).await?)?;
+    Ok(Some(sealed))
 }
 
 /// Fails if more partitions would break a schedule key or a message id. Returns the seal that the topic must still have when it grows.
@@ -96,34 +107,31 @@ pub(super) async fn check_growth(
     if !topic_config::is_true(PARTITION_CHECK, &topic.configs, &broker.config.get()) {
         return Ok(None);
     }
-    let broken = |in_use: InUse| {
+    if !broker.metadata.image().learns_partitioners() {
+        let has_schedules = leaders::has_schedules(broker, topic.id).await;
+        let has_schedules = has_schedules.map_err(|why| not_known(&why))?;
+        return refuse_growth(has_schedules.then_some("recurring schedules").as_slice())
+            .map(|()| None);
+    }
+    let check = |in_use: InUse| {
         let mut kinds = kinds_of(in_use.keys);
-        kinds.extend(in_use.has_message_ids.then_some("message ids of producers"));
-        kinds
+        kinds.extend(
+            in_use
+                .has_message_ids
+                .then_some("message ids of producers within chronos.dedup.window.ms"),
+        );
+        refuse_growth(&kinds)
     };
-    let (kinds, seal) = if broker.metadata.image().learns_partitioners() {
-        let (in_use, seal) = survey(
-            broker,
-            topic.id,
-            |in_use| broken(in_use).is_empty(),
-            dry_run,
-        )
-        .await?;
-        (broken(in_use), seal)
-    } else {
-        let has_schedules = leaders::has_schedules(broker, topic.id)
-            .await
-            .map_err(|why| not_known(&why))?;
-        (
-            Vec::from_iter(has_schedules.then_some("recurring schedules")),
-            None,
-        )
-    };
+    check_and_seal(broker, topic.id, check, dry_run).await
+}
+
+/// Fails if a topic has any of these kinds of names.
+fn refuse_growth(kinds: &[&str]) -> Result<(), Refused> {
     if kinds.is_empty() {
-        return Ok(seal);
+        return Ok(());
     }
     let why = format!(
-        "The topic has {}. With more partitions, their keys would go to other partitions: cancels would miss, and replacements and resends would be delivered twice. Create a new topic, and move the held records with chronosctl schedule export and schedule import. To accept that risk instead, set {PARTITION_CHECK}=false.",
+        "The topic has {}. With more partitions, their keys would go to other partitions: cancels would miss, and replacements and resends would be delivered twice. Wait until they are gone, or create a new topic, and move the held records with chronosctl schedule export and schedule import, whose option --partitioner names that of your producers. To accept that risk instead, set {PARTITION_CHECK}=false.",
         kinds.join(", and ")
     );
     Err((Kafka::InvalidPartitions, why))
@@ -170,73 +178,76 @@ pub(super) async fn follow_settings(
     own.extend(wanted.map(|wanted| (LEARNED_SETTING.to_owned(), wanted.join(","))));
     check_level(broker, &own)?;
     let setting = after.partitioner_setting();
-    let takes_partitioner = setting != topic.partitioner_setting()
-        && setting != PartitionerSetting::Any
+    if let Some(learned) = wanted {
+        return reset(broker, topic.id, learned, dry_run).await;
+    }
+    let takes_partitioner =
+        setting != topic.partitioner_setting() && setting != PartitionerSetting::Any;
+    if takes_partitioner
         && topic.partitions.len() > 1
-        && broker.metadata.image().learns_partitioners();
-    if wanted.is_none() && !takes_partitioner {
-        return Ok(());
+        && broker.metadata.image().learns_partitioners()
+    {
+        learn_from_held(broker, &after, dry_run).await?;
     }
-    loop {
-        let (in_use, seal) = survey(
-            broker,
-            topic.id,
-            |in_use| kinds_of(in_use.keys).is_empty(),
-            dry_run,
-        )
-        .await?;
-        let kinds = kinds_of(in_use.keys);
-        if !kinds.is_empty() {
-            if wanted.is_some() {
-                let why = format!(
-                    "The topic has {}, which another partitioner would miss. Change {LEARNED_SETTING} when they are delivered or cancelled.",
-                    kinds.join(", and ")
-                );
-                return Err((Kafka::InvalidConfig, why));
-            }
-            return learn_from_held(broker, &after, in_use.keys.partitioners, dry_run).await;
-        }
-        let Some(seal) = seal.filter(|_| !dry_run) else {
-            return Ok(());
-        };
-        let learned = wanted.unwrap_or(Partitioners::ALL);
-        if propose(broker, topic.id, PlacementChange::Reset { seal, learned }).await?
-            != Outcome::Unsealed
-        {
-            return Ok(());
-        }
-    }
+    Ok(())
 }
 
-/// Teaches a topic with new settings the partitioners `of_held` keys. Fails if it would have none of them.
-async fn learn_from_held(
+/// Gives a topic other learned partitioners. Fails if it has schedule keys.
+async fn reset(
     broker: &Broker,
-    topic: &Topic,
-    of_held: Partitioners,
+    topic: TopicId,
+    learned: Partitioners,
     dry_run: bool,
 ) -> Result<(), Refused> {
-    let is_checked = topic_config::is_true(PARTITION_CHECK, &topic.configs, &broker.config.get());
-    if is_checked && (of_held & topic.partitioners()).non_empty().is_none() {
+    let check = |in_use: InUse| match kinds_of(in_use.keys).join(", and ") {
+        kinds if kinds.is_empty() => Ok(()),
+        kinds => Err((
+            Kafka::InvalidConfig,
+            format!(
+                "The topic has {kinds}, which another partitioner would miss. Change {LEARNED_SETTING} when they are delivered or cancelled."
+            ),
+        )),
+    };
+    let seal = check_and_seal(broker, topic, check, dry_run).await?;
+    if !dry_run
+        && propose(broker, topic, PlacementChange::Reset { seal, learned }).await?
+            == Outcome::Unsealed
+    {
+        return Err(busy());
+    }
+    Ok(())
+}
+
+/// Lets a topic with a new partitioner setting learn anew from its held keys. Fails if they do not fit that setting.
+async fn learn_from_held(broker: &Broker, topic: &Topic, dry_run: bool) -> Result<(), Refused> {
+    let of_held = in_use(broker, topic.id).await?.keys.partitioners;
+    let wanted = topic.partitioner_setting().partitioners(Partitioners::ALL);
+    let fitting = (of_held & wanted).non_empty();
+    if fitting.is_none()
+        && topic_config::is_true(PARTITION_CHECK, &topic.configs, &broker.config.get())
+    {
         let fit = of_held
             .non_empty()
-            .map_or("no stock partitioner".to_owned(), |set| {
+            .map_or("no single stock partitioner".to_owned(), |set| {
                 format!("the partitioner {set}")
             });
         let why = format!(
-            "The held schedule keys fit {fit}, so producers with the partitioner {} would miss them. Change {PARTITIONER_SETTING} when they are delivered or cancelled. To accept that risk instead, set {PARTITION_CHECK}=false.",
-            topic.partitioners()
+            "The held schedule keys fit {fit}, so producers would miss them. Change {PARTITIONER_SETTING} when they are delivered or cancelled. To accept that risk instead, set {PARTITION_CHECK}=false."
         );
         return Err((Kafka::InvalidConfig, why));
     }
-    if dry_run {
-        return Ok(());
+    if let Some(learned) =
+        fitting.filter(|learned| !dry_run && *learned != topic.key_placement.learned)
+    {
+        propose(
+            broker,
+            topic.id,
+            PlacementChange::Reset {
+                seal: None,
+                learned,
+            },
+        )
+        .await?;
     }
-    let used = KeyUse {
-        partitioners: of_held,
-        ..KeyUse::NEUTRAL
-    };
-    let noted = broker
-        .metadata
-        .note_key_use((topic.id, topic.partitions.len()), used);
-    noted.await.map_err(|error| not_changed(&error))
+    Ok(())
 }

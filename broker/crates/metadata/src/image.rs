@@ -377,7 +377,7 @@ impl Image {
             if seal.is_some() && seal != topic.key_placement.seal {
                 return Outcome::Unsealed;
             }
-            topic.key_placement.is_scattered |= seal.is_none();
+            topic.key_placement.grow(topic.partitions.len(), seal);
             topic.partitions.extend(added);
             topic.grown_ms = time_ms;
             Outcome::Done

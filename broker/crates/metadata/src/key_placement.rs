@@ -5,7 +5,7 @@
 
 use common::{
     key_use::KeyUse,
-    partitioner::{PARTITIONER_SETTING, PartitionerSetting, Partitioners},
+    partitioner::{PARTITIONER_SETTING, Partitioner, PartitionerSetting, Partitioners},
     units::TopicId,
 };
 use peers::level::Level;
@@ -25,6 +25,8 @@ pub struct KeyPlacement {
     pub is_scattered: bool,
     /// Whether producers may have sent message ids.
     pub has_message_ids: bool,
+    /// The number of partitions before the last growth, if schedule keys or message ids were sent then; otherwise 0. Their producers may not know the others yet.
+    pub earlier_partitions: usize,
     /// The seal, until the next record with a schedule key or a producer's message id.
     pub seal: Option<Seal>,
 }
@@ -33,6 +35,10 @@ pub struct KeyPlacement {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Seal(u64);
+
+impl Seal {
+    const OF_NEW_TOPIC: Self = Self(0);
+}
 
 /// A change of a [`KeyPlacement`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -47,10 +53,10 @@ pub enum PlacementChange {
     },
     /// Seals the topic, unless it is sealed.
     Seal,
-    /// Lets a topic that holds no schedule key learn anew.
+    /// Lets a topic learn anew.
     Reset {
-        /// The seal that the topic must still have.
-        seal: Seal,
+        /// The seal that the topic must still have; `None` if it may hold schedule keys.
+        seal: Option<Seal>,
         /// The partitioners with which it begins.
         learned: Partitioners,
     },
@@ -63,6 +69,7 @@ impl Default for KeyPlacement {
             learned: Partitioners::ALL,
             is_scattered: true,
             has_message_ids: true,
+            earlier_partitions: 0,
             seal: None,
         }
     }
@@ -75,7 +82,8 @@ impl KeyPlacement {
             learned,
             is_scattered: false,
             has_message_ids: false,
-            seal: Some(Seal(0)),
+            earlier_partitions: 0,
+            seal: Some(Seal::OF_NEW_TOPIC),
         }
     }
 
@@ -95,6 +103,16 @@ impl KeyPlacement {
             is_scattered: self.is_scattered || used.keys_differ || narrowed.is_none(),
             has_message_ids: self.has_message_ids || used.has_message_ids,
             seal: None,
+            ..self
+        }
+    }
+
+    /// Notes that the topic gets more than its `partitions`, with or without a seal.
+    pub(super) fn grow(&mut self, partitions: usize, seal: Option<Seal>) {
+        self.is_scattered |= seal.is_none();
+        // Nodes of release 0.4.0 have the default, too, and must not differ.
+        if !self.is_default() && self.seal != Some(Seal::OF_NEW_TOPIC) {
+            self.earlier_partitions = partitions;
         }
     }
 }
@@ -109,10 +127,12 @@ impl PlacementChange {
             }
             Self::Note { used, .. } => *placement = placement.with(used),
             Self::Seal => placement.seal = placement.seal.or(Some(Seal(version))),
-            Self::Reset { seal, .. } if placement.seal != Some(seal) => return Outcome::Unsealed,
-            Self::Reset { learned, .. } => {
+            Self::Reset { seal, .. } if seal.is_some() && placement.seal != seal => {
+                return Outcome::Unsealed;
+            }
+            Self::Reset { seal, learned } => {
                 placement.learned = learned;
-                placement.is_scattered = false;
+                placement.is_scattered &= seal.is_none();
             }
         }
         Outcome::Done
@@ -126,6 +146,12 @@ impl Topic {
             Some(value) => PartitionerSetting::of(value),
             None => self.header_version.default_partitioner(),
         }
+    }
+
+    /// Returns the partitioner of the gRPC API for a record with or without a schedule key.
+    pub fn own_partitioner(&self, has_schedule_key: bool) -> Partitioner {
+        let learned = self.key_placement.learned;
+        (self.partitioner_setting()).of_own_writer(learned, has_schedule_key, Partitioner::Java)
     }
 
     /// Returns the partitioners that the producers of schedule keys may have.
@@ -238,11 +264,15 @@ mod tests {
         let learned = Partitioners::ALL;
         for (seal, outcome) in [(first, Outcome::Unsealed), (second, Outcome::Done)] {
             assert_eq!(grow(&mut image, Some(seal)), outcome);
-            let reset = PlacementChange::Reset { seal, learned };
+            let reset = PlacementChange::Reset {
+                seal: Some(seal),
+                learned,
+            };
             assert_eq!(change(&mut image, reset), outcome);
         }
         let placement = image.topics["t"].key_placement;
         assert!(placement.learned == learned && !placement.is_scattered);
+        assert_eq!(placement.earlier_partitions, 2);
         grow(&mut image, None);
         assert!(image.topics["t"].key_placement.is_scattered);
     }

@@ -40,14 +40,12 @@ fn each_command_with_a_schedule_key_is_placed_by_its_record_key() {
                 record(key, &headers),
             ];
             let placements = check(records, &rules).placements;
-            let offset_delta = 1;
-            assert_eq!(
-                placements.keyed,
-                [Placement {
-                    offset_delta,
-                    agreeing
-                }]
-            );
+            let expected = [1, 2].map(|offset_delta| Placement {
+                offset_delta,
+                key: name.into(),
+                agreeing,
+            });
+            assert_eq!(placements.keyed, expected);
             assert_eq!(placements.keys_differ, is_held && key != Some(name));
         }
     }

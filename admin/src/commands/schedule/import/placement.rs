@@ -71,7 +71,14 @@ impl Placement {
                 && takes_any
                 && !value(PARTITION_CHECK).eq_ignore_ascii_case("false"),
             chosen,
-            allowed: chosen.map_or(of_topic, Partitioners::from),
+            allowed: chosen.map_or(
+                if takes_any {
+                    Partitioners::ALL
+                } else {
+                    of_topic
+                },
+                Partitioners::from,
+            ),
             of_export: Partitioners::ALL,
             places_keys: false,
         })
@@ -80,7 +87,7 @@ impl Placement {
     /// Decides how a timer is placed, and notes where it was.
     pub(super) fn choose(&mut self, timer: &Timer) -> Result<Choice, String> {
         let (origin, schedule_key) = (&timer.origin, timer.header(SCHEDULE_KEY));
-        let key = timer.record.key.as_deref().or(schedule_key);
+        let key = hashed_key(&timer.record);
         let is_exported = origin.schedule_id.is_some();
         let named = origin.partition.filter(|_| !is_exported);
         if self.schedules_need_java && timer.repeats() {
@@ -129,16 +136,15 @@ impl Placement {
             agreeing(key, named, self.partition_count)
         });
         (partitioners & fitting).non_empty().ok_or_else(|| {
-            let partition = place(partitioners.choose(Partitioner::Java), key, self.partition_count);
+            let partition = place(partitioners.first(), key, self.partition_count);
             format!("the topic takes this key only in partition {partition}; leave out the field partition")
         })
     }
 
     /// Returns the partition of a record, after all timers were chosen.
     pub(super) fn partition(&self, choice: Choice, record: &pb::ImportedRecord) -> i32 {
-        let header = |name| last_header(&record.headers, name);
-        let key = record.key.as_deref().or(header(SCHEDULE_KEY));
-        let key = key.or(header(MESSAGE_ID)).unwrap_or_default();
+        let key = hashed_key(record).or(last_header(&record.headers, MESSAGE_ID));
+        let key = key.unwrap_or_default();
         match choice {
             Choice::Named(partition) => partition,
             Choice::Java => place(Partitioner::Java, key, self.partition_count),
@@ -154,7 +160,16 @@ impl Placement {
     }
 
     fn partitioner(&self) -> Partitioner {
-        self.candidates().choose(Partitioner::Java)
+        self.candidates().first()
+    }
+
+    /// Returns the name of the partitioner that the topic must have; empty if none places a schedule key.
+    pub(super) fn required(&self) -> &'static str {
+        if self.places_keys {
+            self.partitioner().name()
+        } else {
+            ""
+        }
     }
 
     /// Returns a text if the partitioner of the producers is not known, and it matters.
@@ -164,6 +179,13 @@ impl Placement {
             format!("the keys are placed as by --partitioner {name}; a producer with another partitioner cannot cancel or replace these timers")
         })
     }
+}
+
+/// Returns the key by which a record is placed. An empty record key counts as none beside a schedule key.
+fn hashed_key(record: &pb::ImportedRecord) -> Option<&[u8]> {
+    let key = record.key.as_deref();
+    let schedule_key = last_header(&record.headers, SCHEDULE_KEY);
+    key.filter(|key| !key.is_empty()).or(schedule_key).or(key)
 }
 
 fn agreeing(key: &[u8], partition: i32, count: i32) -> Partitioners {

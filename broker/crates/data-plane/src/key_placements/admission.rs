@@ -1,35 +1,25 @@
 //! Takes the steps that the rules require for one batch.
 
-use std::time::Duration;
-
-use common::{Retry, effect::Effect, key_use::KeyUse, units::PartitionKey};
+use common::{effect::Effect, key_use::KeyUse, units::PartitionKey};
 use kafka_compat::records::{BatchReport, Cancel, Refusal};
 use metadata::MetadataError;
-use tokio::{
-    sync::Mutex,
-    time::{Instant, timeout_at},
-};
+use tokio::time::Instant;
 
 use super::{
     fault::{Fault, client},
     leaders::{self, Sought},
+    notes,
     rules::{self, Progress, Rules, Step},
 };
 use crate::Broker;
-
-/// A note may take this long, even if its request has a shorter timeout.
-const NOTE_TIMEOUT_MIN: Duration = Duration::from_secs(5);
-const NOTE_RETRY_EVERY: Duration = Duration::from_millis(100);
-
-/// Locks that let one batch of a topic propose a note, while the others wait for its result. Several topics share a lock.
-#[derive(Debug, Default)]
-pub struct NoteTurns([Mutex<()>; 32]);
 
 /// The way of one batch into its partition.
 #[derive(Debug)]
 pub(crate) struct Admission<'a> {
     broker: &'a Broker,
     client_id: &'a str,
+    /// Whether the client is `chronosctl` or the gRPC API.
+    is_own_writer: bool,
     partition: PartitionKey,
     progress: Progress,
     /// Whether each other partition has said that it lacks the records of the cancels.
@@ -38,16 +28,19 @@ pub(crate) struct Admission<'a> {
 
 /// Returns whether a batch has no schedule key, cancel or message id.
 fn is_plain(report: &BatchReport) -> bool {
-    report.placements.key_use().is_none()
-        && report.cancels.is_empty()
-        && report.foreign_cancel.is_none()
+    report.placements.is_empty() && report.cancels.is_empty() && report.foreign_cancel.is_none()
 }
 
 impl<'a> Admission<'a> {
-    pub(crate) fn new(broker: &'a Broker, client_id: &'a str, partition: PartitionKey) -> Self {
+    pub(crate) fn new(
+        broker: &'a Broker,
+        (client_id, is_own_writer): (&'a str, bool),
+        partition: PartitionKey,
+    ) -> Self {
         Self {
             broker,
             client_id,
+            is_own_writer,
             partition,
             progress: Progress::default(),
             is_search_complete: false,
@@ -61,7 +54,12 @@ impl<'a> Admission<'a> {
         }
         let image = self.broker.metadata.image();
         let topic = image.topic_by_id(self.partition.topic)?;
-        Some(Rules::of(&image, topic, self.broker.now()))
+        Some(Rules::of(
+            &image,
+            (topic, self.partition.index),
+            self.is_own_writer,
+            self.broker.now(),
+        ))
     }
 
     /// Returns whether a batch may be appended now. Its report was made for a topic with so many `partitions`.
@@ -95,28 +93,8 @@ impl<'a> Admission<'a> {
             Step::Append => Ok(()),
             Step::Refuse(record, fault) => Err(self.refusal(record, fault)),
             Step::Search => self.search(rules.sought(report).collect()).await,
-            Step::Note(used) => match self.note(partitions, used, deadline).await {
-                Ok(()) => Ok(()),
-                // Cancels free space, so they pass on a full disk.
-                Err(Some(MetadataError::StorageFull)) if report.count(Effect::Held) == 0 => {
-                    self.go_unnoted()
-                }
-                Err(_) if !rules.refuses || partitions == 1 => self.go_unnoted(),
-                Err(error) => Err(Refusal::retriable(format!(
-                    "cannot note the partitioner of the topic: {}",
-                    error.map_or_else(
-                        || "the controller does not respond".to_owned(),
-                        |it| it.to_string()
-                    )
-                ))),
-            },
+            Step::Note(used) => self.note(&rules, used, report, deadline).await,
         }
-    }
-
-    #[expect(clippy::unnecessary_wraps, reason = "it is one result of a step")]
-    fn go_unnoted(&mut self) -> Result<(), Refusal> {
-        self.progress.goes_unnoted = true;
-        Ok(())
     }
 
     fn refusal(&self, record: i32, fault: Fault) -> Refusal {
@@ -144,38 +122,34 @@ impl<'a> Admission<'a> {
         }
     }
 
-    /// Adds facts to the metadata. The error is `None` after a timeout.
+    /// Adds the facts of a batch to the metadata, or lets the batch go without that.
     async fn note(
-        &self,
-        partitions: usize,
+        &mut self,
+        rules: &Rules,
         used: KeyUse,
+        report: &BatchReport,
         deadline: Instant,
-    ) -> Result<(), Option<MetadataError>> {
-        let (topic, turns) = (self.partition.topic, &self.broker.note_turns.0);
-        let noting = async {
-            let _turn = match turns.get(topic.as_u128() as usize % turns.len()) {
-                Some(turn) => Some(turn.lock().await),
-                None => None,
-            };
-            // A retriable error would let later batches of the producer overtake this one, so a change of the controller causes none.
-            let mut retry = Retry::every(NOTE_RETRY_EVERY).within(NOTE_TIMEOUT_MIN);
-            loop {
-                match self
-                    .broker
-                    .metadata
-                    .note_key_use((topic, partitions), used)
-                    .await
-                {
-                    Err(MetadataError::NotAgreed(_)) if retry.pause().await => {}
-                    result => return result,
+    ) -> Result<(), Refusal> {
+        let topic = (self.partition.topic, rules.partitions);
+        let is_noted = if rules.refuses && rules.partitions > 1 {
+            match notes::require(self.broker, topic, used, deadline).await {
+                Ok(()) => true,
+                // Cancels free space, so they pass on a full disk.
+                Err(Some(MetadataError::StorageFull)) if report.count(Effect::Held) == 0 => false,
+                Err(error) => {
+                    let why = error.map_or("the controller does not respond".into(), |it| {
+                        it.to_string()
+                    });
+                    return Err(Refusal::retriable(format!(
+                        "cannot note the partitioner of the topic: {why}"
+                    )));
                 }
             }
+        } else {
+            notes::attempt(self.broker, topic, used).await
         };
-        let deadline = deadline.max(Instant::now() + NOTE_TIMEOUT_MIN);
-        timeout_at(deadline, noting)
-            .await
-            .or(Err(None))?
-            .map_err(Some)
+        self.progress.goes_unnoted = !is_noted;
+        Ok(())
     }
 
     /// Keeps the faults of an appended batch for the health check. `checks_partition` is the setting `chronos.schedule.partition.check`.

@@ -15,6 +15,10 @@ pub(super) enum Fault {
         /// Whether the client may still know the earlier number of partitions.
         has_just_grown: bool,
     },
+    /// The topic has just grown, and cannot tell whether the client knows that.
+    JustGrown,
+    /// A copy, an import or an undo has kept the partitions of records that do not fit the partitioners of the topic.
+    KeptPartition(Partitioners),
     /// A record with a schedule key has no record key.
     KeylessName,
     /// A record with a message id has no record key.
@@ -52,9 +56,15 @@ impl Fault {
                 };
                 format!(
                     "{sent} a schedule key to partition {partition}, which fits {fits}{growth}, but the topic has the partitioner {of_topic}; give all producers that one ({})",
-                    how_to_get(of_topic.choose(Partitioner::Java))
+                    how_to_get(of_topic.first())
                 )
             }
+            Self::JustGrown => format!(
+                "{sent} a schedule key to partition {partition}, and may not know yet that the topic has more partitions; name the partitioner of its producers in {PARTITIONER_SETTING}, or try again in ten minutes"
+            ),
+            Self::KeptPartition(of_topic) => format!(
+                "{sent} schedule keys to partition {partition}, where the partitioner {of_topic} of the topic does not find them; cancel these records, and send them again"
+            ),
             Self::KeylessName => format!(
                 "{sent} a schedule key without a record key, so its partition is random; give the record a record key"
             ),

@@ -3,7 +3,7 @@
 use std::{collections::HashMap, time::Duration};
 
 use common::{
-    partitioner::PartitionerSetting,
+    partitioner::{PARTITION_CHECK, PARTITIONER_SETTING},
     units::{PartitionKey, TopicId},
 };
 use kafka_compat::records::Cancel;
@@ -30,14 +30,19 @@ pub(super) struct Unfound {
 #[derive(Debug)]
 struct Finding {
     message: String,
-    /// Another value of the setting ends the report.
-    setting: PartitionerSetting,
+    /// A change of the [`settings`] ends the report.
+    settings: [Option<String>; 2],
     at: Instant,
+}
+
+/// Returns the settings of a topic that the report advises to change.
+fn settings(topic: &Topic) -> [Option<String>; 2] {
+    [PARTITIONER_SETTING, PARTITION_CHECK].map(|name| topic.configs.get(name).cloned())
 }
 
 impl Finding {
     fn holds(&self, topic: &Topic) -> bool {
-        self.setting == topic.partitioner_setting() && self.at.elapsed() < REPORTED_FOR
+        self.settings == settings(topic) && self.at.elapsed() < REPORTED_FOR
     }
 }
 
@@ -59,7 +64,7 @@ impl Findings {
         }
         let finding = Finding {
             message,
-            setting: topic.partitioner_setting(),
+            settings: settings(topic),
             at: Instant::now(),
         };
         faults.insert(topic.id, finding);

@@ -1,7 +1,7 @@
 //! Keeps each schedule key in one partition: a command that could miss its record is refused, or else reported (ADR 37).
 //!
 //! A partition asks an `admission` about each batch while it is locked. `rules` decides on the next step, which can be a refusal for a `fault`, a search at the
-//! other [`leaders`], or a note in the metadata. A topic that cannot refuse keeps its faults as [`Findings`] for the health check, and [`missed_cancels`] searches for
+//! other [`leaders`], or one of the `notes` in the metadata. A topic that cannot refuse keeps its faults as [`Findings`] for the health check, and [`missed_cancels`] searches for
 //! its cancels in the background.
 
 mod admission;
@@ -9,7 +9,12 @@ mod fault;
 mod findings;
 pub mod leaders;
 pub mod missed_cancels;
+mod notes;
 mod rules;
 
 pub(crate) use self::admission::Admission;
-pub use self::{admission::NoteTurns, findings::Findings, rules::refuses};
+pub use self::{
+    findings::Findings,
+    notes::{Notes, note_copies},
+    rules::refuses,
+};

@@ -2,17 +2,20 @@
 
 use common::{
     key_use::KeyUse,
-    partitioner::{PartitionerSetting, Partitioners},
+    partitioner::{Partitioner, PartitionerSetting, Partitioners},
     units::TimestampMs,
 };
 use kafka_compat::records::{BatchReport, Cancel};
-use metadata::{Image, KeyPlacement, Topic};
+use metadata::{HeaderVersion, Image, KeyPlacement, Topic};
 use storage::frame::CancelTarget;
 
 use super::fault::Fault;
 
 /// Clients learn of added partitions within this time (`metadata.max.age.ms` of sarama).
 const METADATA_AGE_MS_MAX: i64 = 600_000;
+
+/// So many keys hardly ever fit a partitioner by chance.
+const CONVINCING_KEYS: usize = 8;
 
 /// Returns whether a topic refuses misplaced records. A pulled topic never does: the producers of its inbox would get no error, and their records would become
 /// dead letters.
@@ -22,14 +25,19 @@ pub fn refuses(image: &Image, topic: &Topic) -> bool {
 
 /// The rules of a topic at one moment.
 #[derive(Clone, Copy, Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "the facts are independent")]
 pub(super) struct Rules {
     pub(super) partitions: usize,
     pub(super) refuses: bool,
+    /// Whether an earlier release has accepted message ids without record keys from the producers of this topic.
+    has_keyless_ids: bool,
     /// Whether the cluster has the level for notes and searches.
     learns: bool,
     partitioners: Partitioners,
     placement: KeyPlacement,
     has_just_grown: bool,
+    /// Whether a producer with old metadata may have chosen the partition.
+    may_be_outdated: bool,
 }
 
 /// The steps that are not taken again for a batch.
@@ -52,21 +60,38 @@ pub(super) enum Step {
 }
 
 impl Rules {
-    pub(super) fn of(image: &Image, topic: &Topic, now: TimestampMs) -> Self {
+    /// Returns the rules of a partition. Our own writers always have current metadata.
+    pub(super) fn of(
+        image: &Image,
+        (topic, index): (&Topic, i32),
+        is_own_writer: bool,
+        now: TimestampMs,
+    ) -> Self {
+        let has_just_grown = (topic.grown_ms).is_some_and(|at| now.0 - at < METADATA_AGE_MS_MAX);
+        let is_earlier = (index.unsigned_abs() as usize) < topic.key_placement.earlier_partitions;
         Self {
+            has_keyless_ids: topic.header_version < HeaderVersion::LATEST
+                && topic.partitioner_setting() == PartitionerSetting::Named(Partitioner::Java),
             partitions: topic.partitions.len(),
             refuses: refuses(image, topic),
             learns: image.learns_partitioners(),
             partitioners: topic.partitioners(),
             placement: topic.key_placement,
-            has_just_grown: (topic.grown_ms).is_some_and(|at| now.0 - at < METADATA_AGE_MS_MAX),
+            has_just_grown,
+            may_be_outdated: has_just_grown && is_earlier && !is_own_writer,
         }
     }
 
     /// Returns the next step. A batch that is refused teaches the topic nothing.
     pub(super) fn next_step(&self, report: &BatchReport, progress: Progress) -> Step {
         if self.refuses {
-            if let Some((record, fault)) = self.misplaced(report).or_else(|| foreign(report)) {
+            let misplaced = self.misplaced(report);
+            let misplaced = misplaced
+                .filter(|(_, fault)| !(self.has_keyless_ids && *fault == Fault::KeylessId));
+            if let Some((record, fault)) = misplaced
+                .or_else(|| foreign(report))
+                .or_else(|| self.misleading(report))
+            {
                 return Step::Refuse(record, fault);
             }
             if !progress.has_searched && self.sought(report).next().is_some() {
@@ -100,6 +125,17 @@ impl Rules {
             }
         }
         Some((placements.keyless_id?, Fault::KeylessId))
+    }
+
+    /// Returns a record that could teach the topic a wrong partitioner, because its producer may count the partitions of before a growth.
+    fn misleading(&self, report: &BatchReport) -> Option<(i32, Fault)> {
+        let keyed = &report.placements.keyed;
+        if !self.may_be_outdated || keyed.len() >= CONVINCING_KEYS {
+            return None;
+        }
+        let narrows = |set: Partitioners| set & self.partitioners != self.partitioners;
+        let first = keyed.iter().find(|it| it.agreeing.is_some_and(narrows))?;
+        Some((first.offset_delta, Fault::JustGrown))
     }
 
     /// Returns those cancels without a record in their partition whose records another one may hold.
@@ -137,15 +173,18 @@ mod tests {
         Rules {
             partitions: 6,
             refuses: true,
+            has_keyless_ids: false,
             learns: true,
             partitioners: learned,
             placement: KeyPlacement {
                 learned,
                 is_scattered: false,
                 has_message_ids: false,
+                earlier_partitions: 0,
                 seal: None,
             },
             has_just_grown: false,
+            may_be_outdated: false,
         }
     }
 
@@ -154,6 +193,7 @@ mod tests {
         let mut report = BatchReport::default();
         let placements = (0..).zip(records).map(|(offset_delta, names)| Placement {
             offset_delta,
+            key: "k".into(),
             agreeing: names.map(Partitioners::listed),
         });
         report.placements.keyed = placements.collect();
@@ -192,6 +232,24 @@ mod tests {
             step(&topic(""), &batch(&[None])),
             Step::Refuse(0, Fault::KeylessName)
         );
+    }
+
+    #[test]
+    fn after_a_growth_a_few_keys_in_an_earlier_partition_teach_nothing() {
+        let after_growth = |learned| Rules {
+            may_be_outdated: true,
+            ..topic(learned)
+        };
+        let (one, many) = (
+            batch(&[Some("sarama")]),
+            batch(&[Some("sarama"); CONVINCING_KEYS]),
+        );
+        assert_eq!(
+            step(&after_growth(""), &one),
+            Step::Refuse(0, Fault::JustGrown)
+        );
+        assert!(matches!(step(&after_growth(""), &many), Step::Note(_)));
+        assert_eq!(step(&after_growth("sarama"), &one), Step::Append);
     }
 
     #[test]

@@ -10,6 +10,7 @@ use common::{
     partitioner::Partitioners,
     units::{TimestampMs, TopicId},
 };
+use data_plane::key_placements::refuses;
 use metadata::Image;
 use partition::{Partition, held::read::Loader};
 use twox_hash::XxHash3_64;
@@ -43,6 +44,8 @@ pub fn sample_keys(
     let (mut samples, mut agreeing) = (Vec::new(), BTreeMap::new());
     for partition in keyed {
         let mut loader = Loader::new(partition.held());
+        let topic = image.topic_by_id(partition.key.topic);
+        let has_unique_keys = topic.is_some_and(|topic| refuses(image, topic));
         // Requests for the records report errors of the disk.
         let keys = partition.held().first_undelivered_keys(now, each);
         for key in keys.unwrap_or_default() {
@@ -54,11 +57,14 @@ pub fn sample_keys(
                     .entry(partition.key.topic)
                     .or_insert(Partitioners::ALL);
                 *of_topic = *of_topic & used.partitioners;
-                // An application may use one schedule key for the one-time records of several record keys.
+                // In other topics, an application may use one schedule key for the one-time records of several record keys.
                 let of_record = held.record.key.as_deref().map_or(0, XxHash3_64::oneshot);
-                for seed in [Some(of_record), held.repeats().then_some(0)]
-                    .into_iter()
-                    .flatten()
+                for seed in [
+                    Some(of_record),
+                    (has_unique_keys || held.repeats()).then_some(0),
+                ]
+                .into_iter()
+                .flatten()
                 {
                     let hash = XxHash3_64::oneshot_with_seed(seed, &key);
                     samples.push((partition.key.topic, partition.key.index, hash));
@@ -83,7 +89,7 @@ pub(super) fn problems(image: &Image, reports: &Reports) -> Vec<Problem> {
     }
     let problems = topics.into_iter().map(|name| {
         let why = format!(
-            "schedule keys are held in two partitions, and are delivered twice; give all producers the same partitioner, and find the keys with chronosctl schedule list -t {name} --held-twice"
+            "schedule keys are held in two partitions, and are delivered twice; give all records of a schedule key the same record key and partitioner, and find the keys with chronosctl schedule list -t {name} --held-twice"
         );
         problem(Reason::HeldTwice, name, why)
     });

@@ -129,7 +129,7 @@ pub fn suggestions(image: &Image, reports: &Reports) -> Vec<String> {
     }
     let suggestions = agreeing.into_iter().filter_map(|(id, sampled)| {
         let topic = image.topic_by_id(*id)?;
-        let partitioners = (sampled & topic.key_placement.learned).non_empty()?;
+        let partitioners = sampled.non_empty()?;
         let name = &topic.name;
         let is_unprotected = topic.partitioner_setting() == PartitionerSetting::Any
             && !topic.configs.contains_key(PARTITIONER_SETTING)

@@ -3,10 +3,18 @@
 use std::{collections::HashSet, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use common::units::{DueTime, Offset, ScheduleId, TimestampMs, TopicId};
-use data_plane::{Broker, api::error_code, key_placements::leaders::schedules_elsewhere};
+use common::{
+    key_use::KeyUse,
+    partitioner::{Partitioner, PartitionerSetting},
+    units::{DueTime, Offset, ScheduleId, TimestampMs, TopicId},
+};
+use data_plane::{
+    Broker,
+    api::error_code,
+    key_placements::{leaders::schedules_elsewhere, note_copies},
+};
 use kafka_compat::message_ids::MessageIdHash;
-use metadata::Image;
+use metadata::{Image, MetadataError};
 use parking_lot::Mutex;
 use partition::{
     Partition,
@@ -69,11 +77,7 @@ pub(super) async fn respond(
     let partition = Arc::clone(partition);
     let now = broker.now();
     let hash = hash_of_ids(&broker.metadata.image(), &partition)?;
-    let overdue = match request.overdue() {
-        pb::OverdueAction::Unspecified => Overdue::Undecided,
-        pb::OverdueAction::Deliver => Overdue::Deliver,
-        pb::OverdueAction::Drop => Overdue::Drop,
-    };
+    let overdue = overdue(request.overdue());
     let is_dry_run = request.dry_run;
     let check_replicas = || {
         let why = "the partition has fewer replicas in sync than min.insync.replicas";
@@ -82,6 +86,11 @@ pub(super) async fn respond(
             .ok_or_else(|| unavailable("PARTITION_OFFLINE", why))
     };
     check_replicas()?;
+    if let Some(Source::Imported(file)) = &request.source
+        && !(is_dry_run || file.partitioner.is_empty())
+    {
+        claim_partitioner(&broker, partition.key.topic, &file.partitioner).await?;
+    }
     let source_end = source_end(request.source.as_ref(), &partition)?;
     let resent_below = match &request.source {
         Some(Source::Held(held)) if held.follow_delivered => source_end,
@@ -105,7 +114,10 @@ pub(super) async fn respond(
     let problems = std::mem::take(&mut originals.problems);
     let held_elsewhere = held_elsewhere(&broker, &partition, originals.recurring_keys()).await?;
     if !is_dry_run {
-        teach_topic(&broker, &partition, &originals).await?;
+        let noted = note_copies(&broker, partition.key, |index, count| {
+            originals.key_use(index, count)
+        });
+        noted.await.map_err(|error| not_noted(&error))?;
     }
     let of = Arc::clone(&partition);
     // The copy ends if the client leaves.
@@ -157,6 +169,14 @@ pub(super) async fn respond(
         removed,
         problems: problems.into_iter().collect(),
     })
+}
+
+fn overdue(action: pb::OverdueAction) -> Overdue {
+    match action {
+        pb::OverdueAction::Unspecified => Overdue::Undecided,
+        pb::OverdueAction::Deliver => Overdue::Deliver,
+        pb::OverdueAction::Drop => Overdue::Drop,
+    }
 }
 
 /// Returns the hash of the message ids of a partition. Fails if it takes no copies.
@@ -350,23 +370,39 @@ fn latest_due(broker: &Broker) -> i64 {
     broker.now().0.saturating_add(max_delay_ms)
 }
 
-/// Tells the metadata where the schedule keys of the copies lie. They are never refused for that.
-async fn teach_topic(
-    broker: &Broker,
-    partition: &Partition,
-    originals: &Originals,
-) -> Result<(), Status> {
-    let (image, key) = (broker.metadata.image(), partition.key);
-    let count = image
-        .topic_by_id(key.topic)
-        .map_or(1, |topic| topic.partitions.len());
-    let Some(used) = originals.key_use(key.index.unsigned_abs() as usize, count) else {
-        return Ok(());
+fn not_noted(error: &MetadataError) -> Status {
+    kafka::error_status(error_code::of_metadata(error), Some(&error.to_string()))
+}
+
+/// Teaches a topic the partitioner that an import has chosen. Fails if the topic has learned another one since.
+async fn claim_partitioner(broker: &Broker, topic: TopicId, name: &str) -> Result<(), Status> {
+    let partitioner = Partitioner::named(name)
+        .ok_or_else(|| invalid("imported.partitioner", "must be java, librdkafka or sarama"))?;
+    let check = || {
+        let image = broker.metadata.image();
+        let topic = image
+            .topic_by_id(topic)
+            .filter(|topic| topic.partitions.len() > 1);
+        match topic.filter(|topic| topic.partitioner_setting() != PartitionerSetting::Any) {
+            Some(topic) if !topic.partitioners().contains(partitioner) => {
+                let why = format!(
+                    "the keys are placed by the partitioner {name}, but the topic has the partitioner {}",
+                    topic.partitioners()
+                );
+                Err(status(Code::FailedPrecondition, "OTHER_PARTITIONER", why))
+            }
+            topic => Ok(topic.map(|topic| topic.partitions.len())),
+        }
     };
-    let noted = broker.metadata.note_key_use((key.topic, count), used).await;
-    noted.map_err(|error| {
-        kafka::error_status(error_code::of_metadata(&error), Some(&error.to_string()))
-    })
+    if let Some(count) = check()? {
+        let used = KeyUse {
+            partitioners: partitioner.into(),
+            ..KeyUse::NEUTRAL
+        };
+        let noted = broker.metadata.note_key_use((topic, count), used).await;
+        noted.map_err(|error| not_noted(&error))?;
+    }
+    check().map(drop)
 }
 
 /// Returns the keys whose schedules were created again in other partitions.

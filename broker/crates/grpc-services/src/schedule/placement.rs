@@ -43,11 +43,7 @@ impl Rules {
             && check.is_none_or(|value| value.trim().eq_ignore_ascii_case("true"));
         Self {
             count: topic.partitions.len(),
-            partitioner: if needs_java {
-                Partitioner::Java
-            } else {
-                topic.partitioners().choose(Partitioner::Java)
-            },
+            partitioner: topic.own_partitioner(true),
             is_checked: needs_java || refuses(image, topic),
         }
     }

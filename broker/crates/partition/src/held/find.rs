@@ -43,7 +43,7 @@ pub struct SettledRecords {
 
 impl SettledRecords {
     /// Returns the held record of each schedule key that has one.
-    pub(super) fn replaced_by_key(&self) -> HashMap<&Bytes, &TimerEntry> {
+    pub(crate) fn replaced_by_key(&self) -> HashMap<&Bytes, &TimerEntry> {
         self.replaced_keys.iter().zip(&self.replaced).collect()
     }
 

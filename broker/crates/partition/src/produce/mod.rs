@@ -176,13 +176,9 @@ impl ProducedBatch<'_> {
         checked: Checked,
         deadline: Instant,
     ) -> Result<Option<AppendedBatch>, ProduceError> {
-        if let Some(held) = &checked.held {
-            self.partition.count_dropped_copies(held.late_copies);
-            if let Some(why) = &held.set_aside {
-                self.partition.note_set_aside(why);
-            }
-        }
         let held = checked.held.as_ref();
+        let late_copies = held.map_or(0, |held| held.late_copies);
+        let set_aside = held.and_then(|held| held.set_aside.clone());
         let has_commands =
             held.is_some_and(|held| !held.keys.is_empty() || !held.cancels.is_empty());
         let result = if checked.ids.found.is_empty() {
@@ -190,6 +186,12 @@ impl ProducedBatch<'_> {
         } else {
             self.append_without_duplicates(checked, deadline).await
         };
+        if matches!(result, Ok(Some(_))) {
+            self.partition.count_dropped_copies(late_copies);
+            if let Some(why) = &set_aside {
+                self.partition.note_set_aside(why);
+            }
+        }
         result.map_err(|error| match error {
             ProduceError::Undecided if has_commands => ProduceError::UndecidedCommands,
             other => other,

@@ -12,8 +12,11 @@ mod record;
 use std::collections::{HashMap, HashSet};
 
 use bytes::Bytes;
-use common::key_use::KeyUse;
 use common::units::{Offset, ScheduleId, TimestampMs, TopicId};
+use common::{
+    headers::{COPIED_ID, MESSAGE_ID},
+    key_use::{KeyUse, is_id_of_producer},
+};
 use kafka_compat::message_ids::MessageIdHash;
 use storage::log::{AppendError, Unit};
 
@@ -144,9 +147,10 @@ impl Originals {
         }
     }
 
-    /// Returns how the records use schedule keys in partition `index` of `count`; `None` if none has one.
+    /// Returns how the records use schedule keys and producers' message ids in partition `index` of `count`; `None` if none has one.
     pub fn key_use(&self, index: usize, count: usize) -> Option<KeyUse> {
-        let uses = self.records.iter().filter_map(|Original { held, .. }| {
+        let held = || self.records.iter().map(|original| &original.held);
+        let of_keys = held().filter_map(|held| {
             Some(KeyUse::of_held(
                 held.record.key.as_deref(),
                 held.schedule_key()?,
@@ -154,7 +158,17 @@ impl Originals {
                 count,
             ))
         });
-        uses.reduce(KeyUse::merge)
+        let ids = held()
+            .flat_map(|held| [MESSAGE_ID, COPIED_ID].map(|name| held.record.last_header(name)));
+        let of_ids = ids
+            .flatten()
+            .flatten()
+            .any(|id| is_id_of_producer(id))
+            .then_some(KeyUse {
+                has_message_ids: true,
+                ..KeyUse::NEUTRAL
+            });
+        of_keys.chain(of_ids).reduce(KeyUse::merge)
     }
 
     /// Returns the keys of the recurring schedules.

@@ -3,6 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use common::{
+    blocking::run_in_place,
     effect::{self, Effect},
     partitioner::PartitionerSetting,
     units::{DueTime, PartitionKey, TimestampMs},
@@ -20,7 +21,9 @@ use kafka_compat::{
     },
 };
 use metadata::{PartitionState, Topic};
-use partition::{AppendedBatch, Partition, ProduceError, ProducedBatch, Slot, TopicConfig};
+use partition::{
+    AppendedBatch, Partition, ProduceError, ProducedBatch, Slot, TopicConfig, held::read::Loader,
+};
 use scheduler::{Agreement, TimeBounds};
 use storage::{
     batch::BatchHeader,
@@ -75,6 +78,14 @@ impl<'a> Request<'a> {
             hung_up: None,
         }
     }
+
+    fn admission(self, partition: &Partition) -> Admission<'a> {
+        Admission::new(
+            self.broker,
+            (self.client_id, self.wants_effects),
+            partition.key,
+        )
+    }
 }
 
 /// Checks the batch of a gRPC client as an append would.
@@ -90,11 +101,18 @@ pub fn check(
     );
     let rules = rules(request, (topic, partition), &config, broker.clock.bounds());
     let checked = check_produce(Some(batch.bytes), &rules)?;
-    let report = BatchReport {
+    let mut report = BatchReport {
         placements: checked.placements.clone(),
         ..BatchReport::default()
     };
-    Admission::new(broker, request.client_id, partition.key).check(&report)?;
+    let is_held = |key: &bytes::Bytes| {
+        matches!(
+            Loader::new(partition.held()).load_keyed(key, true),
+            Ok(Some(_))
+        )
+    };
+    run_in_place(|| report.placements.leave_out_held(is_held));
+    request.admission(partition).check(&report)?;
     Ok(checked)
 }
 
@@ -216,7 +234,7 @@ async fn append_records(
     (records, guard): (Option<bytes::Bytes>, Option<Guard>),
 ) -> (TimestampMs, Result<AppendedBatch, ProduceError>) {
     let (broker, mut deadline) = (request.broker, request.deadline);
-    let mut admission = Admission::new(broker, request.client_id, partition.key);
+    let mut admission = request.admission(partition);
     let mut newer = None;
     loop {
         let (time, topic) = (broker.clock.bounds(), newer.as_deref().unwrap_or(topic));

@@ -2,7 +2,10 @@
 
 use std::time::Duration;
 
-use common::units::{ScheduleId, TopicId};
+use common::{
+    record_defaults::schedule_key_of,
+    units::{ScheduleId, TopicId},
+};
 use kafka_compat::records::Cancel;
 use partition::held::KeysInUse;
 use serde::{Deserialize, Serialize};
@@ -65,7 +68,7 @@ impl InUse {
 pub(crate) enum Sought {
     /// The record with this schedule key.
     Key(Vec<u8>),
-    /// The record with this schedule id, if it has this record key.
+    /// The record with this schedule id, if [`schedule_key_of`] its record key is this. That limits the size.
     Id(ScheduleId, Vec<u8>),
 }
 
@@ -73,10 +76,10 @@ impl Sought {
     pub(crate) fn of(cancel: &Cancel) -> Self {
         match &cancel.target {
             CancelTarget::Key(key) => Self::Key(key.to_vec()),
-            CancelTarget::Id(id) => Self::Id(
-                *id,
-                cancel.record_key.as_deref().map_or_default(<[u8]>::to_vec),
-            ),
+            CancelTarget::Id(id) => {
+                let key = cancel.record_key.as_deref().and_then(schedule_key_of);
+                Self::Id(*id, key.unwrap_or_default().into_owned())
+            }
         }
     }
 }

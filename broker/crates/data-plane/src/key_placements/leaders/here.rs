@@ -3,7 +3,10 @@
 use std::{collections::HashMap, sync::Arc};
 
 use bytes::Bytes;
-use common::units::{PartitionKey, TopicId};
+use common::{
+    record_defaults::schedule_key_of,
+    units::{PartitionKey, TopicId},
+};
 use futures::future::try_join_all;
 use partition::{
     Partition, Slot,
@@ -179,7 +182,14 @@ fn find_cancelled(
             }
             Sought::Key(key) => loader.load_by_key(key)?.map(|held| Some(held.created.0)),
             Sought::Id(id, key) => (by_id.get(id))
-                .filter(|held| held.record.key.as_deref() == Some(key))
+                .filter(|held| {
+                    held.record
+                        .key
+                        .as_deref()
+                        .and_then(schedule_key_of)
+                        .as_deref()
+                        == Some(key)
+                })
                 .map(|held| Some(held.created.0)),
         };
         found.extend(created.map(|created_ms| FoundRecord {

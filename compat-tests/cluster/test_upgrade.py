@@ -1,10 +1,10 @@
 """Upgrades three nodes of the last release under load, node by node, and checks that clients get no error and lose and double nothing.
 
 scripts/released.sh builds the last release once. The load and its checks are those of nemesis.py,
-and the share groups, schedules and forward job of `make torture`.
+and the share groups, schedules and forward job of `make torture`. A fleet of librdkafka clients holds, replaces and cancels by name.
 
 While both releases run, each hands the controller's role over to the other, and sends it a snapshot. One node goes back and is upgraded again.
-`finish-upgrade` is refused while an old node is there. Afterwards the old binary is refused.
+`finish-upgrade` is refused while an old node is there. Afterwards the old binary is refused, and the fleet's topic learns its partitioner.
 """
 
 from __future__ import annotations
@@ -18,11 +18,14 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
+from confluent_kafka import KafkaError, Producer
+from confluent_kafka.admin import ConfigResource
 
 from cluster.loads import FlushedTransactions, Records
 from cluster.nemesis import PARTS, run_parts
 from cluster.scenarios import Run
 from harness import probes
+from harness.clients import QUIET, admin, crc, producer
 from harness.cluster import Cluster
 from harness.environment import binary, last_release
 from harness.needs import need_kafka
@@ -30,8 +33,10 @@ from harness.node import Node
 from harness.probes import CHANGE_S, PARTITIONS, Acks
 from harness.waiting import wait_until
 from torture.loads.forward_jobs import ForwardJob
+from torture.loads.partitioners import HOUR_MS, LEARNED, NamedTimers
 from torture.loads.schedules import Schedules
 from torture.loads.share_groups import ShareGroups
+from torture.loads.timers import CANCEL, KEY
 from torture.world import World
 
 # A snapshot is made every 500 entries, and the last 100 entries before it are kept.
@@ -44,6 +49,7 @@ HAND_OVER_ATTEMPTS = 4
 REASON = re.compile(r"\b(level|release|upgrade|version)", re.IGNORECASE)
 # The load counts these errors of transactional producers and continues, because it is made for crashes.
 CLIENT_ERRORS = ("had to abort", "producers replaced")
+PARTITIONER = "chronos.schedule.partitioner"
 
 
 class KeptSchedules(Schedules):
@@ -52,12 +58,43 @@ class KeptSchedules(Schedules):
     name = "schedules"
 
 
+class Fleet(NamedTimers):
+    """Clients of librdkafka with default settings. Each error of a command is an anomaly."""
+
+    name, PARTITIONS = "fleet", 6
+    # By default, librdkafka is not idempotent. A resent hold replaces its original only while that is held.
+    DELAYS_MS = (5_000, 8_000, HOUR_MS)
+    PAUSE_S = 0.2
+
+    def start(self) -> None:
+        self.start_model([Producer({"bootstrap.servers": self.bootstrap, **QUIET}) for _ in range(3)])
+
+    def setting(self, name: str) -> str:
+        """Returns a setting of the topic."""
+        client, resource = admin(self.bootstrap), ConfigResource(ConfigResource.Type.TOPIC, self.name)
+        return client.describe_configs([resource])[resource].result(CHANGE_S)[name].value
+
+    def continues(self) -> None:
+        """Waits until more timers are replaced and cancelled."""
+        before = self.counts.copy()
+        wait_until("the fleet continues", lambda: all(self.counts[what] >= before[what] + 5 for what in ("replaced in time", "cancelled in time")), CHANGE_S)
+
+    def java_is_refused(self) -> None:
+        """Cancels unused names with Java's partitioner. Exactly the cancels in another partition than librdkafka's must be refused."""
+        java, answers = producer(self.bootstrap, partitioner="murmur2_random"), []
+        for key in (f"unused-{number}" for number in range(12)):
+            java.produce(self.name, None, key, headers={KEY: key, CANCEL: "key"}, on_delivery=lambda *answer: answers.append(answer))
+            assert not java.flush(CHANGE_S), f"the cancel of {key} is not answered"
+        expected = [None if message.partition() == crc(message.key()) % self.PARTITIONS else KafkaError.INVALID_RECORD for _, message in answers]
+        assert any(expected) and [error and error.code() for error, _ in answers] == expected, f"Java's partitioner gets {[error for error, _ in answers]}"
+
+
 class Upgrade:
     """An upgrade under way."""
 
-    def __init__(self, run: Run, old: str) -> None:
+    def __init__(self, run: Run, old: str, fleet: Fleet) -> None:
         self.run, self.cluster, self.acks = run, run.cluster, Acks(run.cluster)
-        self.old, self.new = old, binary()
+        self.old, self.new, self.fleet = old, binary(), fleet
         self.began, self.topics = time.monotonic(), 0
 
     def say(self, text: str) -> None:
@@ -172,6 +209,25 @@ class Upgrade:
         self.create_topics()
         self.say(f"finish-upgrade: {(done.stdout + done.stderr).strip()}")
 
+    def learn_partitioner(self) -> None:
+        """Follows the suggestion of `cluster health` for the fleet's topic."""
+        node, fleet = self.cluster.nodes[0], self.fleet
+
+        def suggestions() -> list[str]:
+            return [line for line in node.ctl("cluster", "health", "-o", "wide").stdout.splitlines() if fleet.name in line and f"{PARTITIONER}=auto" in line]
+
+        assert fleet.setting(PARTITIONER) == "any"
+        fleet.continues()
+        self.say(f"health suggests: {wait_until('health suggests auto', suggestions, CHANGE_S, 0.5)[0]}")
+        done = node.ctl("topic", "alter", fleet.name, "-c", f"{PARTITIONER}=auto")
+        assert done.returncode == 0, f"auto is refused: {done.stdout}{done.stderr}"
+        wait_until("the topic has learned librdkafka", lambda: (fleet.setting(PARTITIONER), fleet.setting(LEARNED)) == ("auto", "librdkafka"), CHANGE_S, 0.2)
+        wait_until("health suggests nothing", lambda: not suggestions(), CHANGE_S, 0.5)
+        fleet.continues()
+        fleet.java_is_refused()
+        fleet.continues()
+        self.say("the fleet's topic has learned librdkafka, and refuses Java's partitioner")
+
     def old_is_refused(self, node: Node, folder: Path, what: str) -> None:
         """Starts the old binary in place of a stopped node. It must say why it does not serve, while the others continue."""
         own, mark = node.data, len(node.log())
@@ -211,6 +267,7 @@ class Upgrade:
         self.hand_over(third, first)
         self.restart_with(first, self.new)
         self.finish()
+        self.learn_partitioner()
 
         self.stop(third)
         self.old_is_refused(third, third.data, "its folder")
@@ -226,9 +283,9 @@ def upgrade(cluster: Cluster, old: str, resources: contextlib.ExitStack) -> list
     cluster.formed()
     rng = random.Random()
     run = Run(cluster, Records(cluster.bootstrap, rng), rng, 1)
-    upgrading = Upgrade(run, old)
     world = World(cluster, rng, resources)
-    loads = [load(world) for load in (ShareGroups, KeptSchedules, ForwardJob)]
+    upgrading = Upgrade(run, old, fleet := Fleet(world))
+    loads = [*(load(world) for load in (ShareGroups, KeptSchedules, ForwardJob)), fleet]
     parts = [PARTS["groups"], FlushedTransactions, PARTS["copier"], *(lambda *_, load=load: load for load in loads)]
     wrong = run_parts(run, lambda _: upgrading.steps(), parts) or upgrading.acks.lost()
     if not wrong:

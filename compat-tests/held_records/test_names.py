@@ -81,6 +81,10 @@ def test_a_topic_learns_its_partitioner_and_refuses_commands_that_would_miss(clu
     rows(cluster, "topic", "grow", name, 7)
     rows(cluster, "topic", "alter", name, "--reset", LEARNED)
     assert learned(node, name) == "java,librdkafka,sarama"
+    # An undo finds the newer records of its keys in their new partitions.
+    assert not refused(kafka, name, named(later), **JAVA)
+    rows(cluster, "schedule", "copy", "-t", name, "--cancelled", "-1h..")
+    assert sorted(row["key"] for row in held(cluster, name) if row["key"] in ORDERS) == sorted(ORDERS)
 
 
 def test_a_topic_that_cannot_refuse_reports(node: Node, scratch: Path) -> None:
@@ -104,7 +108,12 @@ def test_a_topic_that_cannot_refuse_reports(node: Node, scratch: Path) -> None:
         assert "=auto" not in wait_until("the cancels are reported", lambda: misplaced(node, "t"), WAIT_S, 0.2)
         assert "a producer has sent" in node.ctl("pull", "status").stdout
         assert "unread cancels in t can miss" in node.ctl("pull", "stop").stderr
-        assert refused(node.kafka, "t", named({AFTER: "1h"}), **JAVA)
+        assert refused(node.kafka, "t", named({AFTER: "1h"}, "new "), **JAVA)
+        assert "held records with schedule keys" in node.ctl("topic", "grow", "t", "7").stderr
+
+    create_topic(node.kafka, "unanswered", 2)
+    assert not refused(node.kafka, "unanswered", [(None, {ID: "1"}, 0)], acks=0)
+    assert "without a record key" in wait_until("the record is reported", lambda: misplaced(node, "unanswered"), WAIT_S, 0.2)
 
     assert "partition 0 holds its record" in wait_until("the cancel is reported", lambda: misplaced(node, "missed"), WAIT_S, 0.2)
     assert not misplaced(node, "everywhere") and not misplaced(node, "grown")

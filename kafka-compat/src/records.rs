@@ -22,7 +22,9 @@ pub use self::schedule_rules::{HeldOverdue, ScheduleRules};
 pub use self::stored::{
     Unreadable, cut, decode, first_record_at_or_after, latest_record, offsets, plain, plain_within,
 };
-pub use crate::split::{BatchReport, Cancel, HeldBatch, Placement, Placements, Upsert};
+pub use crate::split::{
+    BatchReport, Cancel, CancelResult, HeldBatch, Placement, Placements, Upsert,
+};
 use crate::{
     compress::{self, Codec, PLAIN_BYTES_MAX},
     message_ids::{MessageId, MessageIdHash},

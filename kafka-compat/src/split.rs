@@ -27,7 +27,7 @@ use self::{
 };
 pub use self::{
     placements::{Placement, Placements},
-    report::{BatchReport, Cancel},
+    report::{BatchReport, Cancel, CancelResult},
     timing::Upsert,
 };
 use crate::{
@@ -193,7 +193,7 @@ impl<'a> Split<'a> {
             Ok(Command::Deliver(timing, key)) => (timing, key.map(Bytes::copy_from_slice)),
             Ok(Command::Cancel(cancelled)) => {
                 self.rest.leave_out(at);
-                return self.cancel(record, (&sent, &parsed), cancelled);
+                return self.cancel(record, &sent, cancelled);
             }
             Err(why) if rules.headers.sets_aside && why != HeaderRefused::ClocksDisagree => {
                 self.rest.leave_out(at);
@@ -212,14 +212,8 @@ impl<'a> Split<'a> {
         // A schedule that must have Java's partitioner says nothing about that of the other records.
         let is_apart = matches!(timing, Timing::Recurring(_))
             && (rules.schedules.as_ref()).is_some_and(|of_topic| of_topic.schedules_need_java);
-        let keys_differ =
-            is_apart || (key.as_ref()).is_some_and(|key| self.note_key(record, &parsed, key));
-        if let (Some(id), Some(of_topic)) = (message_id, &rules.schedules)
-            && rules.message_ids.is_some()
-            && !sent.has_copied_id()
-        {
-            self.placements.add_id(record, id, of_topic);
-        }
+        let keys_differ = is_apart || (key.as_ref()).is_some_and(|key| self.note_key(record, key));
+        self.note_id(record, &sent);
         let (effect, due, recurring) = match timing {
             Timing::Now => {
                 if let Some(key) = key.as_ref().filter(|_| parsed.has_implied_key) {
@@ -314,16 +308,19 @@ impl<'a> Split<'a> {
     }
 
     /// Notes where a record with a schedule key lies. Returns whether its two keys differ.
-    fn note_key(
-        &mut self,
-        record: &RecordRef<'_>,
-        parsed: &ChronosHeaders<'_>,
-        key: &Bytes,
-    ) -> bool {
+    fn note_key(&mut self, record: &RecordRef<'_>, key: &Bytes) -> bool {
         let of_topic = self.rules.schedules.as_ref();
-        // The schedule key of a long record key is its hash.
         of_topic.is_some_and(|of_topic| self.placements.add_key(record, key, of_topic))
-            && !parsed.has_implied_key
+    }
+
+    /// Notes a record if the partition will remember a message id that its producer has set.
+    fn note_id(&mut self, record: &RecordRef<'_>, sent: &ChronosHeaders<'_>) {
+        if let (Ok(Some(id)), Some(of_topic)) = (sent.message_id(), &self.rules.schedules)
+            && self.rules.message_ids.is_some()
+            && !sent.has_copied_id()
+        {
+            self.placements.add_id(record, id, of_topic);
+        }
     }
 
     /// Notes the hashes of a record's message id. Returns whether the record is left out.
@@ -356,7 +353,7 @@ impl<'a> Split<'a> {
     fn cancel(
         &mut self,
         record: &RecordRef<'_>,
-        (sent, parsed): (&ChronosHeaders<'_>, &ChronosHeaders<'_>),
+        sent: &ChronosHeaders<'_>,
         cancelled: Cancelled<'_>,
     ) -> Result<Effect, Refused> {
         let place = record.offset_delta;
@@ -389,7 +386,8 @@ impl<'a> Split<'a> {
                 ..Record::default()
             });
         }
-        let keys_differ = self.note_key(record, parsed, &key);
+        self.note_id(record, sent);
+        let keys_differ = self.note_key(record, &key);
         let effect = match self.newest.get(&key) {
             Some(Some(_held)) => Effect::Cancelled,
             Some(None) => Effect::NotFound,
@@ -419,6 +417,7 @@ impl<'a> Split<'a> {
             self.held.report.held_duplicates.push(record.offset_delta);
             return Ok(Effect::Duplicate);
         }
+        self.note_id(record, sent);
         self.headers.clear();
         for (name, value) in &headers {
             put_nullable_header(&mut self.headers, name, value.as_deref());

@@ -62,7 +62,7 @@ pub struct ProduceArgs {
     /// The partition [default: chosen by the key, or else by the message id]
     #[arg(short, long)]
     pub partition: Option<i32>,
-    /// Choose the partition of the key as this client does [default: the topic's for a schedule key, at first java; otherwise librdkafka, unless the topic names one]
+    /// Choose the partition of the key as this client does [default: the topic's; if that has none yet, java for a schedule key, and otherwise librdkafka]
     #[arg(long, value_name = "CLIENT", conflicts_with = "partition", value_parser = partitioner_parser())]
     pub partitioner: Option<Partitioner>,
     /// A header; may be given several times
@@ -134,15 +134,26 @@ pub(super) async fn run(
         || last_header(&args, REPEAT).is_some()
         || setting(KEY_SETTING).eq_ignore_ascii_case("true");
     let schedule_key = last_header(&args, SCHEDULE_KEY).map(|key| OsString::from_vec(key.to_vec()));
-    let of_topic = PartitionerSetting::of(setting(PARTITIONER_SETTING)).of_own_writer(
+    let (mode, learned) = (
+        PartitionerSetting::of(setting(PARTITIONER_SETTING)),
         Partitioners::listed(setting(LEARNED_SETTING)),
-        is_named || schedule_key.is_some(),
-        if is_named {
-            Partitioner::Java
-        } else {
-            Partitioner::Librdkafka
-        },
     );
+    let teaches = mode == PartitionerSetting::Auto && (is_named || schedule_key.is_some());
+    let usual = if is_named || teaches {
+        Partitioner::Java
+    } else {
+        Partitioner::Librdkafka
+    };
+    // A record without any key is placed by its message id, in the same way whatever the topic learns.
+    let has_key = args.key.is_some() || schedule_key.is_some();
+    let of_topic = mode.of_own_writer(if has_key { learned } else { Partitioners::ALL }, usual);
+    let is_guess = teaches && producer.partitions > 1 && learned != of_topic.into();
+    if is_guess && args.partition.is_none() && args.partitioner.is_none() {
+        output::warn(&format!(
+            "the topic learns the partitioner {} from this key, and then refuses others; if your producers have another one, set {PARTITIONER_SETTING}",
+            of_topic.name()
+        ));
+    }
     args.key = args
         .key
         .or(schedule_key.filter(|_| is_named || args.partitioner.is_some()));
@@ -194,8 +205,8 @@ impl<'a> Sender<'a> {
         let (args, partitioner) = (self.args, self.partitioner);
         let key = args.key.as_deref().map(OsStrExt::as_bytes);
         let schedule_key = last_header(args, SCHEDULE_KEY);
-        // librdkafka treats an empty key as none, and so does the node beside a schedule key.
-        let hashes_empty = partitioner != Partitioner::Librdkafka && schedule_key.is_none();
+        // librdkafka places an empty key at random, where no cancel would find it.
+        let hashes_empty = partitioner != Partitioner::Librdkafka || schedule_key.is_some();
         let key = key
             .filter(|key| !key.is_empty() || hashes_empty)
             .or(schedule_key);

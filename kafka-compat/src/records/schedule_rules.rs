@@ -15,6 +15,8 @@ pub struct ScheduleRules {
     pub schedules_need_java: bool,
     /// Whether the writer is known to place a record without a record key by its schedule key or its message id.
     pub places_keyless: bool,
+    /// Whether a producer may still count the partitions that the topic had before its last growth.
+    pub has_just_grown: bool,
     /// A record of a pull job was not sent to its inbox before this time; `None` if the partition waits for no inbox.
     pub pulled_since_ms: Option<i64>,
     /// The settings that stand in for missing headers.
@@ -30,6 +32,7 @@ impl ScheduleRules {
             partition_count: 1,
             schedules_need_java: false,
             places_keyless: false,
+            has_just_grown: false,
             pulled_since_ms: None,
             defaults: RecordDefaults::default(),
         }

@@ -4,11 +4,15 @@ use bytes::Bytes;
 use common::{
     headers::{PULLED_FROM, PULLED_ID_PREFIX, SCHEDULER_KEY},
     key_use::KeyUse,
-    partitioner::Partitioners,
+    partitioner::{Partitioner, Partitioners},
+    record_defaults::schedule_key_of,
 };
 use storage::record::RecordRef;
 
 use crate::records::ScheduleRules;
+
+/// So many different record keys hardly ever fit a partitioner by chance.
+const CONVINCING_KEYS: usize = 8;
 
 /// Where the records of a batch lie.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -21,6 +25,12 @@ pub struct Placements {
     pub has_message_ids: bool,
     /// The offset delta of the first such record that has no record key.
     pub keyless_id: Option<i32>,
+    /// The offset delta of the first such record after which no stock partitioner fits, if the topic [has just grown](ScheduleRules::has_just_grown).
+    pub outdated_id: Option<i32>,
+    /// The partitioners that fit those records so far.
+    of_ids: Option<Partitioners>,
+    /// The hashes of the first different record keys beside schedule keys.
+    first_keys: Vec<u32>,
 }
 
 /// A record or a cancel with a schedule key.
@@ -53,6 +63,11 @@ impl Placements {
         self.keyed.is_empty() && !self.keys_differ && !self.has_message_ids
     }
 
+    /// Returns whether the schedule keys have so many record keys that a partitioner which fits them is that of their producer.
+    pub fn is_convincing(&self) -> bool {
+        self.first_keys.len() == CONVINCING_KEYS
+    }
+
     /// Leaves out the records whose schedule keys the partition holds. They reach their records, whatever has chosen the partition.
     pub fn leave_out_held(&mut self, is_held: impl Fn(&Bytes) -> bool) {
         (self.keyed).retain(|placement| placement.agreeing.is_none() || !is_held(&placement.key));
@@ -76,15 +91,25 @@ impl Placements {
         rules: &ScheduleRules,
     ) -> bool {
         let (index, count) = (rules.partition, rules.partition_count);
-        let may_lack_key = rules.places_keyless || count < 2;
-        let key = record_key(record).or(may_lack_key.then_some(schedule_key.as_ref()));
+        let key = if rules.places_keyless || count < 2 {
+            record.key().or(Some(schedule_key))
+        } else {
+            record_key(record)
+        };
+        if let Some(hash) = key
+            .filter(|_| !self.is_convincing())
+            .map(|key| Partitioner::Java.hash(key))
+            && !self.first_keys.contains(&hash)
+        {
+            self.first_keys.push(hash);
+        }
         let agreeing = key.map(|key| Partitioners::agreeing(key, index, count));
         self.keyed.push(Placement {
             offset_delta: record.offset_delta,
             key: schedule_key.clone(),
             agreeing,
         });
-        count > 1 && key != Some(schedule_key)
+        count > 1 && key.and_then(schedule_key_of).as_deref() != Some(schedule_key)
     }
 
     /// Notes a record whose message id is not copied.
@@ -93,8 +118,21 @@ impl Placements {
             return;
         }
         self.has_message_ids = true;
-        if rules.partition_count > 1 && !rules.places_keyless && record_key(record).is_none() {
-            self.keyless_id.get_or_insert(record.offset_delta);
+        if rules.partition_count < 2 || rules.places_keyless {
+            return;
+        }
+        match record_key(record) {
+            None => _ = self.keyless_id.get_or_insert(record.offset_delta),
+            Some(key) if rules.has_just_grown => {
+                let agreeing = Partitioners::agreeing(key, rules.partition, rules.partition_count);
+                let of_ids = self
+                    .of_ids
+                    .insert(self.of_ids.unwrap_or(Partitioners::ALL) & agreeing);
+                if *of_ids == Partitioners::NONE {
+                    self.outdated_id.get_or_insert(record.offset_delta);
+                }
+            }
+            Some(_) => {}
         }
     }
 }

@@ -36,6 +36,17 @@ pub struct Cancel {
     pub is_tombstone: bool,
 }
 
+/// What a cancel has found in its partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CancelResult {
+    /// A record that would have been delivered.
+    HeldRecord,
+    /// The memory of a schedule that has ended.
+    EndedSchedule,
+    /// Neither.
+    Nothing,
+}
+
 impl BatchReport {
     /// Changes the effect of a record.
     pub fn set_effect(&mut self, offset_delta: i32, effect: Effect) {
@@ -45,13 +56,16 @@ impl BatchReport {
         }
     }
 
-    /// Marks the cancels that have not found their records, and keeps only those in `cancels`.
-    pub fn keep_unfound_cancels(&mut self, is_found: impl Fn(&CancelTarget) -> bool) {
+    /// Marks the cancels that have found nothing. Keeps only those in `cancels` that have found no held record: the memory of an ended schedule is none.
+    pub fn keep_unfound_cancels(&mut self, result_of: impl Fn(&CancelTarget) -> CancelResult) {
         let mut cancels = std::mem::take(&mut self.cancels);
-        cancels.retain(|cancel| !is_found(&cancel.target));
-        for cancel in &cancels {
-            self.set_effect(cancel.offset_delta, Effect::NotFound);
-        }
+        cancels.retain(|cancel| {
+            let result = result_of(&cancel.target);
+            if result == CancelResult::Nothing {
+                self.set_effect(cancel.offset_delta, Effect::NotFound);
+            }
+            result != CancelResult::HeldRecord
+        });
         self.cancels = cancels;
     }
 

@@ -36,9 +36,7 @@ impl KeyUse {
         index: usize,
         count: usize,
     ) -> Self {
-        let key = record_key
-            .filter(|key| !key.is_empty())
-            .unwrap_or(schedule_key);
+        let key = record_key.unwrap_or(schedule_key);
         Self {
             partitioners: Partitioners::agreeing(key, index, count),
             keys_differ: key != schedule_key,

@@ -41,7 +41,7 @@ impl Partitioner {
     }
 
     /// Returns the hash of a key.
-    fn hash(self, key: &[u8]) -> u32 {
+    pub fn hash(self, key: &[u8]) -> u32 {
         match self {
             Self::Java => murmur2(key) & 0x7fff_ffff,
             Self::Librdkafka => crc32fast::hash(key),
@@ -164,17 +164,11 @@ impl PartitionerSetting {
         }
     }
 
-    /// Returns the partitioner of one of our own writers, which has a `usual` one. Only a record with a schedule key follows what the topic has `learned`: the
-    /// resend of another record must reach the same partition, whatever the topic learns meanwhile.
-    pub fn of_own_writer(
-        self,
-        learned: Partitioners,
-        has_schedule_key: bool,
-        usual: Partitioner,
-    ) -> Partitioner {
+    /// Returns the partitioner of one of our own writers: its `usual` one, until the topic rules that out.
+    pub fn of_own_writer(self, learned: Partitioners, usual: Partitioner) -> Partitioner {
         match self {
             Self::Named(partitioner) => partitioner,
-            Self::Auto if has_schedule_key => learned.first(),
+            Self::Auto if !learned.contains(usual) => learned.first(),
             Self::Auto | Self::Any => usual,
         }
     }
@@ -221,20 +215,16 @@ mod tests {
     }
 
     #[test]
-    fn only_schedule_keys_follow_what_a_topic_has_learned() {
+    fn a_writer_keeps_its_partitioner_until_the_topic_rules_it_out() {
         let learned = Partitioners::listed("sarama, librdkafka");
         assert_eq!(learned.join(","), "librdkafka,sarama");
         for (setting, expected) in [
-            ("auto", ["java", "librdkafka"]),
-            (" sarama", ["sarama", "sarama"]),
-            ("any", ["java", "java"]),
+            ("auto", ["librdkafka", "librdkafka", "sarama"]),
+            (" java", ["java", "java", "java"]),
+            ("any", ["java", "librdkafka", "sarama"]),
         ] {
             let setting = PartitionerSetting::of(setting);
-            let chosen = [false, true].map(|named| {
-                setting
-                    .of_own_writer(learned, named, Partitioner::Java)
-                    .name()
-            });
+            let chosen = Partitioner::ALL.map(|usual| setting.of_own_writer(learned, usual).name());
             assert_eq!(chosen, expected);
         }
     }

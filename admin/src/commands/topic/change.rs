@@ -227,6 +227,10 @@ pub(super) async fn run(
             let answer = client.add_partitions(request).await;
             let answer = answer.map_err(grpc::to_error)?.into_inner();
             output::rows(format, &[row(answer.topic)])?;
+            output::note(
+                format,
+                "restart the running producers that set schedule keys or message ids; until they know the new partitions, their records are refused",
+            );
             was_dry(format, dry_run);
         }
         TopicChange::Trim {

@@ -142,7 +142,9 @@ impl<'a> Round<'a> {
                 .await;
             round.stages.finish(stage);
         }
-        if leaders(&*latest_image(node).await?, |_| true) != leaders(&image, |_| true) {
+        let latest = latest_image(node).await?;
+        Arc::make_mut(&mut round.image).add_key_use_of(&latest);
+        if leaders(&latest, |_| true) != leaders(&image, |_| true) {
             round
                 .stages
                 .note(Source::Cluster, "partitions or their leaders keep changing");

@@ -1,7 +1,7 @@
 //! Writes single records for gRPC clients, by the code of Kafka's Produce.
 
 use bytes::Bytes;
-use common::{effect::Effect, record_defaults::KEY_SETTING};
+use common::effect::Effect;
 use data_plane::{
     Broker,
     api::{self, error_code::Kafka, produce::OwnBatch},
@@ -32,13 +32,9 @@ fn schedule_key(request: &pb::ProduceRecordRequest) -> Option<&[u8]> {
 pub(super) fn partition_of(request: &pb::ProduceRecordRequest, topic: &Topic) -> i32 {
     request.partition.unwrap_or_else(|| {
         // Each record of a schedule key must reach the partition that has the one before it.
-        let key = request.key.as_deref().filter(|key| !key.is_empty());
-        let key = key.or(schedule_key(request)).or(request.key.as_deref());
+        let key = request.key.as_deref().or(schedule_key(request));
         let bytes = key.or(request.value.as_deref()).unwrap_or_default();
-        let key_setting = topic.configs.get(KEY_SETTING);
-        let has_schedule_key = schedule_key(request).is_some()
-            || key_setting.is_some_and(|value| value.trim().eq_ignore_ascii_case("true"));
-        let partitioner = topic.own_partitioner(has_schedule_key);
+        let partitioner = topic.own_partitioner();
         i32::try_from(partitioner.partition(bytes, topic.partitions.len())).unwrap_or(0)
     })
 }

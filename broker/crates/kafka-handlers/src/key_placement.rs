@@ -104,7 +104,9 @@ pub(super) async fn check_growth(
     topic: &Topic,
     dry_run: bool,
 ) -> Result<Option<Seal>, Refused> {
-    if !topic_config::is_true(PARTITION_CHECK, &topic.configs, &broker.config.get()) {
+    // The topic of a pull job must follow its inbox.
+    let is_pulled = broker.metadata.image().is_pulled(&topic.name);
+    if is_pulled || !topic_config::is_true(PARTITION_CHECK, &topic.configs, &broker.config.get()) {
         return Ok(None);
     }
     if !broker.metadata.image().learns_partitioners() {
@@ -131,7 +133,7 @@ fn refuse_growth(kinds: &[&str]) -> Result<(), Refused> {
         return Ok(());
     }
     let why = format!(
-        "The topic has {}. With more partitions, their keys would go to other partitions: cancels would miss, and replacements and resends would be delivered twice. Wait until they are gone, or create a new topic, and move the held records with chronosctl schedule export and schedule import, whose option --partitioner names that of your producers. To accept that risk instead, set {PARTITION_CHECK}=false.",
+        "The topic has {}. With more partitions, their keys would go to other partitions: cancels would miss, and replacements and resends would be delivered twice. Wait until they are gone, or create a new topic, and move any held records with chronosctl schedule export and schedule import, whose option --partitioner names that of your producers. To accept that risk instead, set {PARTITION_CHECK}=false.",
         kinds.join(", and ")
     );
     Err((Kafka::InvalidPartitions, why))
@@ -187,7 +189,7 @@ pub(super) async fn follow_settings(
         && topic.partitions.len() > 1
         && broker.metadata.image().learns_partitioners()
     {
-        learn_from_held(broker, &after, dry_run).await?;
+        learn_from_held(broker, (topic, &after), dry_run).await?;
     }
     Ok(())
 }
@@ -219,8 +221,21 @@ async fn reset(
 }
 
 /// Lets a topic with a new partitioner setting learn anew from its held keys. Fails if they do not fit that setting.
-async fn learn_from_held(broker: &Broker, topic: &Topic, dry_run: bool) -> Result<(), Refused> {
-    let of_held = in_use(broker, topic.id).await?.keys.partitioners;
+async fn learn_from_held(
+    broker: &Broker,
+    (before, topic): (&Topic, &Topic),
+    dry_run: bool,
+) -> Result<(), Refused> {
+    let keys = in_use(broker, topic.id).await?.keys;
+    let mut of_held = keys.partitioners;
+    // The sample lacks the keys of open transactions, and a few keys rule out less than the topic has required so far.
+    if keys.has_undecided
+        || (keys != KeysInUse::NONE && before.partitioner_setting() != PartitionerSetting::Any)
+    {
+        of_held = (of_held & before.partitioners())
+            .non_empty()
+            .unwrap_or(of_held);
+    }
     let wanted = topic.partitioner_setting().partitioners(Partitioners::ALL);
     let fitting = (of_held & wanted).non_empty();
     if fitting.is_none()

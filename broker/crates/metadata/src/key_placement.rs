@@ -3,10 +3,12 @@
 //! A leader appends records with schedule keys or message ids only when the metadata has their [`KeyUse`]. That also makes it safe to change a topic that has
 //! none: the change *seals* the topic, asks the leaders, and takes effect only if no such record has removed the seal since.
 
+use std::sync::Arc;
+
 use common::{
     key_use::KeyUse,
     partitioner::{PARTITIONER_SETTING, Partitioner, PartitionerSetting, Partitioners},
-    units::TopicId,
+    units::{TimestampMs, TopicId},
 };
 use peers::level::Level;
 use serde::{Deserialize, Serialize};
@@ -15,6 +17,9 @@ use crate::{Command, HeaderVersion, Image, Metadata, MetadataError, Outcome, Top
 
 /// The level from which on topics learn.
 pub const KEY_PLACEMENT_LEVEL: Level = Level(5);
+
+/// Clients learn of added partitions within this time (`Metadata.RefreshFrequency` of sarama).
+const METADATA_AGE_MS_MAX: i64 = 600_000;
 
 /// The facts about the schedule keys and message ids of a topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -131,8 +136,10 @@ impl PlacementChange {
                 return Outcome::Unsealed;
             }
             Self::Reset { seal, learned } => {
+                // Without a seal, records that fit only the earlier set may have arrived since the leaders were asked.
+                let widens = learned & placement.learned != learned;
+                placement.is_scattered = seal.is_none() && (placement.is_scattered || widens);
                 placement.learned = learned;
-                placement.is_scattered &= seal.is_none();
             }
         }
         Outcome::Done
@@ -148,10 +155,15 @@ impl Topic {
         }
     }
 
-    /// Returns the partitioner of the gRPC API for a record with or without a schedule key.
-    pub fn own_partitioner(&self, has_schedule_key: bool) -> Partitioner {
+    /// Returns whether a producer may still count the partitions that the topic had before its last growth.
+    pub fn has_just_grown(&self, now: TimestampMs) -> bool {
+        (self.grown_ms).is_some_and(|at| (now.0 - at).abs() < METADATA_AGE_MS_MAX)
+    }
+
+    /// Returns the partitioner of the gRPC API.
+    pub fn own_partitioner(&self) -> Partitioner {
         let learned = self.key_placement.learned;
-        (self.partitioner_setting()).of_own_writer(learned, has_schedule_key, Partitioner::Java)
+        (self.partitioner_setting()).of_own_writer(learned, Partitioner::Java)
     }
 
     /// Returns the partitioners that the producers of schedule keys may have.
@@ -164,6 +176,20 @@ impl Image {
     /// Returns whether all nodes know [`PlacementChange`].
     pub fn learns_partitioners(&self) -> bool {
         !self.has_members() || self.level >= KEY_PLACEMENT_LEVEL
+    }
+
+    /// Adds what the topics have learned in a `later` image, for a backup whose logs are newer than this one.
+    pub fn add_key_use_of(&mut self, later: &Self) {
+        for topic in self.topics.values_mut() {
+            let placement = later.topic_by_id(topic.id).map(|it| it.key_placement);
+            if let Some(later) = placement.filter(|later| *later != topic.key_placement) {
+                Arc::make_mut(topic).key_placement = topic.key_placement.with(KeyUse {
+                    partitioners: later.learned,
+                    keys_differ: later.is_scattered,
+                    has_message_ids: later.has_message_ids,
+                });
+            }
+        }
     }
 
     /// Returns the rules of a topic that is created now. It can only refuse other partitioners if it has seen all its records.
@@ -275,6 +301,20 @@ mod tests {
         assert_eq!(placement.earlier_partitions, 2);
         grow(&mut image, None);
         assert!(image.topics["t"].key_placement.is_scattered);
+    }
+
+    #[test]
+    fn a_wider_set_without_a_seal_scatters_and_a_backup_takes_the_later_facts() {
+        let mut backup = with_topic(HeaderVersion::LATEST);
+        let mut image = backup.clone();
+        note(&mut image, "java", 2);
+        backup.add_key_use_of(&image);
+        assert_eq!(backup.topics, image.topics);
+        for (names, is_scattered) in [("java", false), ("java,sarama", true)] {
+            let (seal, learned) = (None, Partitioners::listed(names));
+            change(&mut image, PlacementChange::Reset { seal, learned });
+            assert_eq!(image.topics["t"].key_placement.is_scattered, is_scattered);
+        }
     }
 
     #[test]

@@ -62,6 +62,12 @@ fn only_a_new_message_id_of_a_producer_needs_a_record_key() {
         (None, &[id][..], &several, (true, Some(0))),
         (None, &[(MESSAGE_ID, "pull/1")], &several, (true, Some(0))),
         (Some("k"), &[id], &several, (true, None)),
+        (
+            Some("k"),
+            &[id, (SCHEDULE_KEY, "k"), (CANCEL, "key")],
+            &several,
+            (true, None),
+        ),
         (None, &[id], &own, (true, None)),
         (None, &[id], &topic(RecordDefaults::default()), (true, None)),
         (None, &[id, copied], &several, (false, None)),
@@ -79,6 +85,17 @@ fn only_a_new_message_id_of_a_producer_needs_a_record_key() {
             "{headers:?}"
         );
     }
+}
+
+#[test]
+fn after_a_growth_message_ids_must_fit_a_partitioner() {
+    let mut rules = seventh(RecordDefaults::default());
+    let records = || {
+        Vec::from_iter(["abc", "a", "b", "c"].map(|key| record(Some(key), &[(MESSAGE_ID, key)])))
+    };
+    assert_eq!(check(records(), &rules).placements.outdated_id, None);
+    rules.schedules.as_mut().unwrap().has_just_grown = true;
+    assert!(check(records(), &rules).placements.outdated_id > Some(0));
 }
 
 #[test]
@@ -104,6 +121,19 @@ fn a_cancel_says_whether_its_record_can_be_elsewhere() {
         (false, false, true),
     ];
     assert_eq!(Vec::from_iter(cancels), expected);
+}
+
+#[test]
+fn quotation_marks_make_two_keys_differ_and_only_many_record_keys_convince() {
+    let rules = seventh(RecordDefaults {
+        delay_ms: 1_000,
+        key_is_schedule_key: true,
+    });
+    let quoted = check(vec![record(Some("\"42\""), &[]); 20], &rules).placements;
+    assert!(quoted.keys_differ && !quoted.is_convincing());
+    let many = (0..8).map(|key| record(Some(&key.to_string()), &[]));
+    let many = check(many.collect(), &rules).placements;
+    assert!(!many.keys_differ && many.is_convincing());
 }
 
 #[test]

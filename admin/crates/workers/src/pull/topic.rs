@@ -16,7 +16,7 @@ use admin_client::{
 use anyhow::{Context, ensure};
 use bytes::Bytes;
 use common::{
-    partitioner::PARTITION_CHECK,
+    partitioner::{PARTITION_CHECK, PARTITIONER_SETTING},
     record_defaults::{DELAY_SETTING, KEY_SETTING, RecordDefaults},
 };
 use kafka_protocol::{
@@ -96,6 +96,7 @@ pub(super) struct Topic {
     pub(super) batch_bytes_max: usize,
     pub(super) is_compacted: bool,
     pub(super) defaults: RecordDefaults,
+    /// Whether the topic may refuse the schedules of the inbox for their partitions.
     checks_partition: bool,
 }
 
@@ -129,7 +130,6 @@ pub(super) fn settings_like(
         inbox.insert(WINDOW.into(), "86400000".into());
     }
     inbox.insert(BYTES_MAX.into(), bytes_max.to_string());
-    inbox.insert(PARTITION_CHECK.into(), "false".into());
     inbox
 }
 
@@ -223,7 +223,8 @@ impl Sink {
                 delay_ms: setting(DELAY_SETTING)?.parse()?,
                 key_is_schedule_key: setting(KEY_SETTING)? == "true",
             },
-            checks_partition: setting(PARTITION_CHECK)? == "true",
+            checks_partition: setting(PARTITION_CHECK)? == "true"
+                && setting(PARTITIONER_SETTING)? != "auto",
         }))
     }
 

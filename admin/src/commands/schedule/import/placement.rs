@@ -181,11 +181,9 @@ impl Placement {
     }
 }
 
-/// Returns the key by which a record is placed. An empty record key counts as none beside a schedule key.
+/// Returns the key by which a record is placed.
 fn hashed_key(record: &pb::ImportedRecord) -> Option<&[u8]> {
-    let key = record.key.as_deref();
-    let schedule_key = last_header(&record.headers, SCHEDULE_KEY);
-    key.filter(|key| !key.is_empty()).or(schedule_key).or(key)
+    (record.key.as_deref()).or(last_header(&record.headers, SCHEDULE_KEY))
 }
 
 fn agreeing(key: &[u8], partition: i32, count: i32) -> Partitioners {

@@ -9,7 +9,7 @@ use super::{
     fault::{Fault, client},
     leaders::{self, Sought},
     notes,
-    rules::{self, Progress, Rules, Step},
+    rules::{self, Progress, Rules, Sender, Step},
 };
 use crate::Broker;
 
@@ -17,13 +17,9 @@ use crate::Broker;
 #[derive(Debug)]
 pub(crate) struct Admission<'a> {
     broker: &'a Broker,
-    client_id: &'a str,
-    /// Whether the client is `chronosctl` or the gRPC API.
-    is_own_writer: bool,
+    sender: Sender<'a>,
     partition: PartitionKey,
     progress: Progress,
-    /// Whether each other partition has said that it lacks the records of the cancels.
-    is_search_complete: bool,
 }
 
 /// Returns whether a batch has no schedule key, cancel or message id.
@@ -32,18 +28,12 @@ fn is_plain(report: &BatchReport) -> bool {
 }
 
 impl<'a> Admission<'a> {
-    pub(crate) fn new(
-        broker: &'a Broker,
-        (client_id, is_own_writer): (&'a str, bool),
-        partition: PartitionKey,
-    ) -> Self {
+    pub(crate) fn new(broker: &'a Broker, sender: Sender<'a>, partition: PartitionKey) -> Self {
         Self {
             broker,
-            client_id,
-            is_own_writer,
+            sender,
             partition,
             progress: Progress::default(),
-            is_search_complete: false,
         }
     }
 
@@ -57,7 +47,7 @@ impl<'a> Admission<'a> {
         Some(Rules::of(
             &image,
             (topic, self.partition.index),
-            self.is_own_writer,
+            self.sender,
             self.broker.now(),
         ))
     }
@@ -98,22 +88,24 @@ impl<'a> Admission<'a> {
     }
 
     fn refusal(&self, record: i32, fault: Fault) -> Refusal {
-        let why = fault.refusal(self.client_id, self.partition.index);
+        let why = fault.refusal(self.sender.client_id, self.partition.index);
         Refusal::invalid_record(record, why)
     }
 
     /// Fails if another partition holds the record of one of these cancels.
     async fn search(&mut self, cancels: Vec<&Cancel>) -> Result<(), Refusal> {
-        let sought: Vec<_> = cancels.iter().copied().map(Sought::of).collect();
-        let search = leaders::find_cancelled(
+        let sought = cancels
+            .into_iter()
+            .filter_map(|it| Some((it, Sought::of(it)?)));
+        let (cancels, sought): (Vec<_>, Vec<_>) = sought.unzip();
+        let found = leaders::find_cancelled(
             self.broker,
             (self.partition.topic, Some(self.partition.index)),
             &sought,
         )
         .await;
         self.progress.has_searched = true;
-        self.is_search_complete = search.is_complete;
-        let found = search.found.iter().min_by_key(|found| found.place);
+        let found = found.iter().min_by_key(|found| found.place);
         match found.and_then(|found| Some((cancels.get(found.place)?, found.partition))) {
             Some((cancel, held_in)) => {
                 Err(self.refusal(cancel.offset_delta, Fault::HeldElsewhere(held_in)))
@@ -161,21 +153,22 @@ impl<'a> Admission<'a> {
         let Some(topic) = image.topic_by_id(self.partition.topic) else {
             return;
         };
-        // A pull job turns the check off by itself, and does not know the producers of its inbox.
+        // A pull job can turn the check off by itself, and does not know the producers of its inbox.
         let is_pulled = image.is_pulled(&topic.name);
         let sender = || {
             if is_pulled {
                 "a producer".to_owned()
             } else {
-                client(self.client_id)
+                client(self.sender.client_id)
             }
         };
         let misplaced = (rules.misplaced(report)).filter(|_| checks_partition || is_pulled);
         if let Some((_, fault)) = misplaced.or_else(|| rules::foreign(report)) {
             findings.add(topic, fault.describe(&sender(), self.partition.index));
         }
-        if !self.is_search_complete {
-            findings.add_unfound(self.partition, sender, rules.sought(report));
+        // Even a complete search can overtake the record of its cancel.
+        if rules.learns && rules.partitions > 1 {
+            findings.add_unfound(self.partition, sender, &report.cancels);
         }
     }
 }

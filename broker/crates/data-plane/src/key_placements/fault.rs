@@ -1,6 +1,6 @@
 //! Says why a record could miss the record that it names, and what the user can do.
 
-use common::partitioner::{PARTITIONER_SETTING, Partitioner, Partitioners};
+use common::partitioner::{LEARNED_SETTING, PARTITIONER_SETTING, Partitioner, Partitioners};
 
 /// The most bytes of a client id in a message.
 const CLIENT_ID_LEN_MAX: usize = 100;
@@ -17,12 +17,14 @@ pub(super) enum Fault {
     },
     /// The topic has just grown, and cannot tell whether the client knows that.
     JustGrown,
-    /// A copy, an import or an undo has kept the partitions of records that do not fit the partitioners of the topic.
+    /// A copy or an undo has kept the partitions of records that do not fit the partitioners of the topic.
     KeptPartition(Partitioners),
     /// A record with a schedule key has no record key.
     KeylessName,
     /// A record with a message id has no record key.
     KeylessId,
+    /// The topic has just grown, and no stock partitioner fits the records with message ids.
+    OutdatedId,
     /// A cancel by schedule id names a record with another record key.
     ForeignCancel,
     /// A cancel has found nothing, and this partition holds its record.
@@ -50,12 +52,12 @@ impl Fault {
                     None => "no stock partitioner".to_owned(),
                 };
                 let growth = if has_just_grown {
-                    " (the client may not know the added partitions yet)"
+                    " (restart the client if it is older than the added partitions)"
                 } else {
                     ""
                 };
                 format!(
-                    "{sent} a schedule key to partition {partition}, which fits {fits}{growth}, but the topic has the partitioner {of_topic}; give all producers that one ({})",
+                    "{sent} a schedule key to partition {partition}, which fits {fits}{growth}, but the topic has the partitioner {of_topic}; give all producers that one ({}), or reset {LEARNED_SETTING} while the topic holds no key",
                     how_to_get(of_topic.first())
                 )
             }
@@ -70,6 +72,9 @@ impl Fault {
             ),
             Self::KeylessId => format!(
                 "{sent} a message id without a record key, so a resend could reach another partition; give the record a record key"
+            ),
+            Self::OutdatedId => format!(
+                "{sent} a message id to partition {partition}, and may not know yet that the topic has more partitions, so a resend could reach another one; restart the client"
             ),
             Self::ForeignCancel => format!(
                 "{sent} a cancel to partition {partition}, where its schedule id names a record with another record key; send the cancel with the record key and to the partition of its record"

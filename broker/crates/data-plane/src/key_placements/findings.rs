@@ -71,13 +71,13 @@ impl Findings {
     }
 
     /// Notes as many cancels as the next round takes.
-    pub(super) fn add_unfound<'a>(
+    pub(super) fn add_unfound(
         &self,
         partition: PartitionKey,
         sender: impl Fn() -> String,
-        cancels: impl Iterator<Item = &'a Cancel>,
+        cancels: &[Cancel],
     ) {
-        for cancel in cancels {
+        for sought in cancels.iter().filter_map(Sought::of) {
             let (by_topic, count) = &mut *self.unfound.lock();
             let of_topic = by_topic.get(&partition.topic).map_or(0, Vec::len);
             if *count >= UNFOUND_MAX || of_topic >= UNFOUND_OF_TOPIC_MAX {
@@ -86,7 +86,7 @@ impl Findings {
             *count += 1;
             by_topic.entry(partition.topic).or_default().push(Unfound {
                 partition: partition.index,
-                sought: Sought::of(cancel),
+                sought,
                 sender: sender(),
             });
         }

@@ -12,6 +12,7 @@ use super::{
     fault::Fault,
     findings::Unfound,
     leaders::{self, FoundRecord},
+    notes,
 };
 use crate::Broker;
 
@@ -24,12 +25,13 @@ struct Suspects {
     held: Vec<FoundRecord>,
 }
 
-/// Runs until the node stops.
+/// Runs until the node stops. Each round also repeats the notes that batches have gone without.
 pub async fn search(broker: Arc<Broker>, stopped: CancellationToken) {
     let rounds = async {
         let mut suspects = Vec::new();
         loop {
             sleep(ROUND_EVERY).await;
+            notes::repeat_skipped(&broker).await;
             for of_topic in std::mem::take(&mut suspects) {
                 report_still_held(&broker, of_topic).await;
             }
@@ -50,9 +52,7 @@ pub async fn search(broker: Arc<Broker>, stopped: CancellationToken) {
 
 async fn held_elsewhere(broker: &Broker, topic: TopicId, cancels: &[Unfound]) -> Vec<FoundRecord> {
     let sought: Vec<_> = cancels.iter().map(|cancel| cancel.sought.clone()).collect();
-    let mut found = leaders::find_cancelled(broker, (topic, None), &sought)
-        .await
-        .found;
+    let mut found = leaders::find_cancelled(broker, (topic, None), &sought).await;
     found.retain(|held| {
         cancels
             .get(held.place)

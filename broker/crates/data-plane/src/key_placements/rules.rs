@@ -11,19 +11,23 @@ use storage::frame::CancelTarget;
 
 use super::fault::Fault;
 
-/// Clients learn of added partitions within this time (`metadata.max.age.ms` of sarama).
-const METADATA_AGE_MS_MAX: i64 = 600_000;
-
-/// So many keys hardly ever fit a partitioner by chance.
-const CONVINCING_KEYS: usize = 8;
-
 /// Returns whether a topic refuses misplaced records. A pulled topic never does: the producers of its inbox would get no error, and their records would become
 /// dead letters.
 pub fn refuses(image: &Image, topic: &Topic) -> bool {
     topic.partitioner_setting() != PartitionerSetting::Any && !image.is_pulled(&topic.name)
 }
 
-/// The rules of a topic at one moment.
+/// The client that has sent a batch.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Sender<'a> {
+    pub(crate) client_id: &'a str,
+    /// Whether it is `chronosctl` or the gRPC API, which always have current metadata.
+    pub(crate) is_own_writer: bool,
+    /// Whether it reads responses. With `acks=0`, a refused record would be lost without a word.
+    pub(crate) gets_errors: bool,
+}
+
+/// The rules of a topic for one sender, at one moment.
 #[derive(Clone, Copy, Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "the facts are independent")]
 pub(super) struct Rules {
@@ -32,7 +36,7 @@ pub(super) struct Rules {
     /// Whether an earlier release has accepted message ids without record keys from the producers of this topic.
     has_keyless_ids: bool,
     /// Whether the cluster has the level for notes and searches.
-    learns: bool,
+    pub(super) learns: bool,
     partitioners: Partitioners,
     placement: KeyPlacement,
     has_just_grown: bool,
@@ -60,25 +64,25 @@ pub(super) enum Step {
 }
 
 impl Rules {
-    /// Returns the rules of a partition. Our own writers always have current metadata.
+    /// Returns the rules of a partition.
     pub(super) fn of(
         image: &Image,
         (topic, index): (&Topic, i32),
-        is_own_writer: bool,
+        sender: Sender<'_>,
         now: TimestampMs,
     ) -> Self {
-        let has_just_grown = (topic.grown_ms).is_some_and(|at| now.0 - at < METADATA_AGE_MS_MAX);
+        let has_just_grown = topic.has_just_grown(now);
         let is_earlier = (index.unsigned_abs() as usize) < topic.key_placement.earlier_partitions;
         Self {
             has_keyless_ids: topic.header_version < HeaderVersion::LATEST
                 && topic.partitioner_setting() == PartitionerSetting::Named(Partitioner::Java),
             partitions: topic.partitions.len(),
-            refuses: refuses(image, topic),
+            refuses: sender.gets_errors && refuses(image, topic),
             learns: image.learns_partitioners(),
             partitioners: topic.partitioners(),
             placement: topic.key_placement,
             has_just_grown,
-            may_be_outdated: has_just_grown && is_earlier && !is_own_writer,
+            may_be_outdated: has_just_grown && is_earlier && !sender.is_own_writer,
         }
     }
 
@@ -124,13 +128,14 @@ impl Rules {
                 return Some((placement.offset_delta, fault));
             }
         }
-        Some((placements.keyless_id?, Fault::KeylessId))
+        let keyless = placements.keyless_id.map(|at| (at, Fault::KeylessId));
+        keyless.or(placements.outdated_id.map(|at| (at, Fault::OutdatedId)))
     }
 
     /// Returns a record that could teach the topic a wrong partitioner, because its producer may count the partitions of before a growth.
     fn misleading(&self, report: &BatchReport) -> Option<(i32, Fault)> {
         let keyed = &report.placements.keyed;
-        if !self.may_be_outdated || keyed.len() >= CONVINCING_KEYS {
+        if !self.may_be_outdated || report.placements.is_convincing() {
             return None;
         }
         let narrows = |set: Partitioners| set & self.partitioners != self.partitioners;
@@ -138,7 +143,7 @@ impl Rules {
         Some((first.offset_delta, Fault::JustGrown))
     }
 
-    /// Returns those cancels without a record in their partition whose records another one may hold.
+    /// Returns those cancels without a record in their partition that wait for a search in the others.
     pub(super) fn sought<'a>(&self, report: &'a BatchReport) -> impl Iterator<Item = &'a Cancel> {
         let (can_search, is_scattered) = (
             self.learns && self.partitions > 1,
@@ -240,15 +245,11 @@ mod tests {
             may_be_outdated: true,
             ..topic(learned)
         };
-        let (one, many) = (
-            batch(&[Some("sarama")]),
-            batch(&[Some("sarama"); CONVINCING_KEYS]),
-        );
+        let one = batch(&[Some("sarama")]);
         assert_eq!(
             step(&after_growth(""), &one),
             Step::Refuse(0, Fault::JustGrown)
         );
-        assert!(matches!(step(&after_growth(""), &many), Step::Note(_)));
         assert_eq!(step(&after_growth("sarama"), &one), Step::Append);
     }
 

@@ -1,25 +1,19 @@
 //! Responds to `CopyScheduledMessages`. [`partition::undo`] does the work.
 
-use std::{collections::HashSet, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
-use bytes::Bytes;
-use common::{
-    key_use::KeyUse,
-    partitioner::{Partitioner, PartitionerSetting},
-    units::{DueTime, Offset, ScheduleId, TimestampMs, TopicId},
-};
-use data_plane::{
-    Broker,
-    api::error_code,
-    key_placements::{leaders::schedules_elsewhere, note_copies},
-};
+use common::units::{DueTime, Offset, ScheduleId, TimestampMs, TopicId};
+use data_plane::{Broker, key_placements::CopiedKeys};
 use kafka_compat::message_ids::MessageIdHash;
-use metadata::{Image, MetadataError};
+use metadata::Image;
 use parking_lot::Mutex;
 use partition::{
     Partition,
     held::read::HeldRecord,
-    undo::{CancelScan, Cancels, CopyTarget, ImportRules, Imported, Originals, Overdue, Undo},
+    undo::{
+        CancelScan, Cancels, CopyCounts, CopyTarget, ImportRules, Imported, Originals, Overdue,
+        Undo,
+    },
 };
 use proto::admin::v1::{self as pb, copy_scheduled_messages_request::Source};
 use tokio::{sync::OwnedSemaphorePermit, task::AbortHandle, time::sleep};
@@ -27,15 +21,13 @@ use tokio_util::sync::CancellationToken;
 use tonic::{Code, Status};
 use tracing::info;
 
-use super::{blocking::blocking, filter::Filter};
+use super::{blocking::blocking, copy_placement, filter::Filter};
 use crate::{
     conversions::{optional_wall_ms, timestamp, to_ms},
     errors::{held_status, invalid, status, unavailable},
-    kafka, produce,
+    produce,
 };
 
-/// So many schedule keys are sought in the other partitions with one call.
-const KEYS_PER_SEARCH: usize = 200;
 /// The most offsets that a call skips. Each 2^31 of them can take a segment.
 const SKIPPED_MAX: i64 = 1 << 42;
 /// A scan waits so long for the next request of its undo.
@@ -86,10 +78,14 @@ pub(super) async fn respond(
             .ok_or_else(|| unavailable("PARTITION_OFFLINE", why))
     };
     check_replicas()?;
-    if let Some(Source::Imported(file)) = &request.source
-        && !(is_dry_run || file.partitioner.is_empty())
-    {
-        claim_partitioner(&broker, partition.key.topic, &file.partitioner).await?;
+    let partitioner = match &request.source {
+        Some(Source::Imported(file)) => file.partitioner.as_str(),
+        _ => "",
+    };
+    // An import that places its keys puts only known records elsewhere, and these are left out.
+    let keeps_partition = partitioner.is_empty();
+    if !(is_dry_run || keeps_partition) {
+        copy_placement::claim_partitioner(&broker, partition.key.topic, partitioner).await?;
     }
     let source_end = source_end(request.source.as_ref(), &partition)?;
     let resent_below = match &request.source {
@@ -106,26 +102,21 @@ pub(super) async fn respond(
         Arc::clone(&turn),
     )
     .await?;
-    let removed = originals
-        .removed
-        .iter()
-        .map(|(id, is_gone)| (id.0, *is_gone))
-        .collect();
+    let removed = std::mem::take(&mut originals.removed);
     let problems = std::mem::take(&mut originals.problems);
-    let held_elsewhere = held_elsewhere(&broker, &partition, originals.recurring_keys()).await?;
-    if !is_dry_run {
-        let noted = note_copies(&broker, partition.key, |index, count| {
-            originals.key_use(index, count)
-        });
-        noted.await.map_err(|error| not_noted(&error))?;
-    }
-    let of = Arc::clone(&partition);
+    let keys = CopiedKeys::of(&broker, partition.key, &originals);
+    let misplaced = keeps_partition && keys.is_some_and(|keys| keys.are_misplaced(&broker));
+    let held_elsewhere =
+        copy_placement::keys_held_elsewhere(&broker, &partition, &originals, misplaced).await?;
+    let keys = keys.filter(|_| !is_dry_run);
+    copy_placement::note(&broker, keys).await?;
+    let (of, node) = (Arc::clone(&partition), Arc::clone(&broker));
     // The copy ends if the client leaves.
     let ended = CancellationToken::new();
     let _ends = ended.clone().drop_guard();
     let (counts, scan) = blocking(move || {
         let target = CopyTarget {
-            registry: &broker.registry,
+            registry: &node.registry,
             partition: &of,
             hash,
             held_elsewhere,
@@ -137,11 +128,15 @@ pub(super) async fn respond(
         let _turn = turn;
         target.skip_offsets(source_end)?;
         target.hold(originals, || {
-            broker.fire.watch(&of);
+            node.fire.watch(&of);
             !ended.is_cancelled()
         })
     })
     .await?;
+    copy_placement::note(&broker, keys).await?;
+    if let Some(keys) = keys.filter(|_| keeps_partition && counts.copied > 0) {
+        keys.report(&broker);
+    }
     if let Some(scan) = scan {
         kept.keep(scan);
     }
@@ -156,6 +151,19 @@ pub(super) async fn respond(
         info!(topic = %partition.topic, partition = partition.key.index, records = counts.copied, "copies of records are held");
     }
     Ok(pb::CopyScheduledMessagesResponse {
+        log_start_time: log_start_ms(&partition).map(timestamp),
+        next_schedule_id: next.map(|id| id.0),
+        removed: removed
+            .iter()
+            .map(|(id, is_gone)| (id.0, *is_gone))
+            .collect(),
+        problems: problems.into_iter().collect(),
+        ..counts_to_proto(counts)
+    })
+}
+
+fn counts_to_proto(counts: CopyCounts) -> pb::CopyScheduledMessagesResponse {
+    pb::CopyScheduledMessagesResponse {
         copied: counts.copied,
         duplicate: counts.duplicate,
         key_changed: counts.key_changed,
@@ -164,11 +172,8 @@ pub(super) async fn respond(
         too_old: counts.too_old,
         invalid: counts.invalid,
         problem: counts.problem.unwrap_or_default(),
-        log_start_time: log_start_ms(&partition).map(timestamp),
-        next_schedule_id: next.map(|id| id.0),
-        removed,
-        problems: problems.into_iter().collect(),
-    })
+        ..Default::default()
+    }
 }
 
 fn overdue(action: pb::OverdueAction) -> Overdue {
@@ -368,61 +373,4 @@ fn of_file(
 fn latest_due(broker: &Broker) -> i64 {
     let max_delay_ms = broker.config.get().schedule_max_delay_ms;
     broker.now().0.saturating_add(max_delay_ms)
-}
-
-fn not_noted(error: &MetadataError) -> Status {
-    kafka::error_status(error_code::of_metadata(error), Some(&error.to_string()))
-}
-
-/// Teaches a topic the partitioner that an import has chosen. Fails if the topic has learned another one since.
-async fn claim_partitioner(broker: &Broker, topic: TopicId, name: &str) -> Result<(), Status> {
-    let partitioner = Partitioner::named(name)
-        .ok_or_else(|| invalid("imported.partitioner", "must be java, librdkafka or sarama"))?;
-    let check = || {
-        let image = broker.metadata.image();
-        let topic = image
-            .topic_by_id(topic)
-            .filter(|topic| topic.partitions.len() > 1);
-        match topic.filter(|topic| topic.partitioner_setting() != PartitionerSetting::Any) {
-            Some(topic) if !topic.partitioners().contains(partitioner) => {
-                let why = format!(
-                    "the keys are placed by the partitioner {name}, but the topic has the partitioner {}",
-                    topic.partitioners()
-                );
-                Err(status(Code::FailedPrecondition, "OTHER_PARTITIONER", why))
-            }
-            topic => Ok(topic.map(|topic| topic.partitions.len())),
-        }
-    };
-    if let Some(count) = check()? {
-        let used = KeyUse {
-            partitioners: partitioner.into(),
-            ..KeyUse::NEUTRAL
-        };
-        let noted = broker.metadata.note_key_use((topic, count), used).await;
-        noted.map_err(|error| not_noted(&error))?;
-    }
-    check().map(drop)
-}
-
-/// Returns the keys whose schedules were created again in other partitions.
-async fn held_elsewhere(
-    broker: &Broker,
-    partition: &Partition,
-    keys: Vec<Bytes>,
-) -> Result<HashSet<Bytes>, Status> {
-    let (image, mut found) = (broker.metadata.image(), HashSet::new());
-    if let Some(topic) = image
-        .topic_by_id(partition.key.topic)
-        .filter(|_| partition.config().checks_partition)
-    {
-        for keys in keys.chunks(KEYS_PER_SEARCH) {
-            let elsewhere = schedules_elsewhere(broker, topic, partition, keys).await;
-            found.extend(elsewhere.map_err(|why| {
-                let why = format!("cannot look for the schedules in the other partitions: {why}");
-                unavailable("PARTITION_OFFLINE", why)
-            })?);
-        }
-    }
-    Ok(found)
 }

@@ -4,6 +4,7 @@ mod blocking;
 mod bulk_cancel;
 mod by_key;
 mod copy;
+mod copy_placement;
 mod counts;
 mod filter;
 pub(super) mod history;

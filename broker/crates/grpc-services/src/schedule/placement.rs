@@ -43,7 +43,7 @@ impl Rules {
             && check.is_none_or(|value| value.trim().eq_ignore_ascii_case("true"));
         Self {
             count: topic.partitions.len(),
-            partitioner: topic.own_partitioner(true),
+            partitioner: topic.own_partitioner(),
             is_checked: needs_java || refuses(image, topic),
         }
     }

@@ -10,7 +10,7 @@ use common::{
     blocking,
     units::{DueTime, Offset, ScheduleId},
 };
-use kafka_compat::records::BatchReport;
+use kafka_compat::records::{BatchReport, CancelResult};
 use parking_lot::MutexGuard;
 use scheduler::{BOOKKEEPING, RunPlaces, Snapshot, StoreError, TimerEntry, TimerKey};
 use storage::{frame::CancelTarget, log::AppendError};
@@ -43,25 +43,35 @@ pub struct SettledRecords {
 
 impl SettledRecords {
     /// Returns the held record of each schedule key that has one.
-    pub(crate) fn replaced_by_key(&self) -> HashMap<&Bytes, &TimerEntry> {
+    pub(super) fn replaced_by_key(&self) -> HashMap<&Bytes, &TimerEntry> {
         self.replaced_keys.iter().zip(&self.replaced).collect()
     }
 
-    /// Notes which cancels of a batch have found nothing, neither here nor by `is_undecided`.
+    /// Notes which records of a batch have reached a held one, here or by `is_undecided`.
     pub(super) fn complete(
         &self,
         report: &mut BatchReport,
         is_undecided: impl Fn(&CancelTarget) -> bool,
     ) {
-        if report.cancels.is_empty() {
+        if report.cancels.is_empty() && self.replaced.is_empty() {
             return;
         }
         report.foreign_cancel = self.foreign_cancel;
         let ids: HashSet<_> = self.cancelled.iter().map(|entry| entry.key.id).collect();
-        let keys: HashSet<_> = self.replaced_keys.iter().collect();
+        let by_key = self.replaced_by_key();
+        let under_key = |key: &Bytes| match by_key.get(key) {
+            Some(timer) if timer.key.is_bookkeeping() => CancelResult::EndedSchedule,
+            Some(_) => CancelResult::HeldRecord,
+            None => CancelResult::Nothing,
+        };
+        (report.placements).leave_out_held(|key| under_key(key) == CancelResult::HeldRecord);
         report.keep_unfound_cancels(|target| match target {
-            CancelTarget::Id(id) => ids.contains(&self.redirected.original(*id)),
-            CancelTarget::Key(key) => keys.contains(key) || is_undecided(target),
+            CancelTarget::Id(id) if ids.contains(&self.redirected.original(*id)) => {
+                CancelResult::HeldRecord
+            }
+            CancelTarget::Id(_) => CancelResult::Nothing,
+            CancelTarget::Key(_) if is_undecided(target) => CancelResult::HeldRecord,
+            CancelTarget::Key(key) => under_key(key),
         });
     }
 }

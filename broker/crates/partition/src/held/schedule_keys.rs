@@ -187,11 +187,33 @@ impl HeldRecords {
         Ok(check_decided(&self.lock(), key, timer.as_ref()).is_err())
     }
 
-    /// Returns whether an open transaction holds a record with a schedule key.
-    pub fn holds_key_in_transaction(&self, key: &Bytes) -> bool {
-        let (state, target) = (self.lock(), CancelTarget::Key(key.clone()));
-        let mut commands = state.commands.for_target(&target);
-        commands.any(|(_, command)| command.held_successor().is_some())
+    /// Returns the held records of some schedule keys, each with its timestamp; `None` for one of an open transaction. Blocks on the disk.
+    pub fn created_by_key<'a>(
+        &self,
+        keys: &'a [Bytes],
+    ) -> Result<HashMap<&'a Bytes, Option<TimestampMs>>, HeldError> {
+        let mut state = self.lock();
+        self.write_keys(&mut state)?;
+        let is_undecided = |key: &&Bytes| {
+            let target = CancelTarget::Key(Bytes::clone(key));
+            let mut commands = state.commands.for_target(&target);
+            commands.any(|(_, command)| command.held_successor().is_some())
+        };
+        let undecided = keys
+            .iter()
+            .take_while(|_| !state.commands.is_empty())
+            .filter(is_undecided);
+        let mut found: HashMap<_, _> = undecided.map(|key| (key, None)).collect();
+        drop(state);
+        let mut loader = Loader::new(self);
+        for (_, key) in self.keys.get_all(self.key, keys)? {
+            found.extend(
+                loader
+                    .load_by_key(key)?
+                    .map(|held| (key, Some(held.created))),
+            );
+        }
+        Ok(found)
     }
 
     /// Returns up to `max` schedule keys from `from` on, sorted. Some may have no held record any more. Blocks on the disk.

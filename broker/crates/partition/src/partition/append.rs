@@ -50,10 +50,6 @@ impl Partition {
             return Err(NotAppended::Undecided);
         }
         let changes = held.changes_of(&mut accepted, &found);
-        if !found.replaced.is_empty() {
-            let held_keys = found.replaced_by_key();
-            (accepted.report.placements).leave_out_held(|key| held_keys.contains_key(key));
-        }
         if !admits(&accepted.report) && is_new(&accepted) {
             return Err(NotAppended::NotAdmitted(Box::new(accepted.report)));
         }

@@ -101,6 +101,10 @@ impl From<Refusal> for ProduceError {
 }
 
 /// The result of one attempt to append.
+#[expect(
+    clippy::large_enum_variant,
+    reason = "nearly each attempt appends, and a box would cost each an allocation"
+)]
 enum Attempt {
     Appended(AppendedBatch),
     /// The batch exceeds a limit of the topic or the disk's reserve, or is not admitted.

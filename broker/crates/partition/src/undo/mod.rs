@@ -171,14 +171,11 @@ impl Originals {
         of_keys.chain(of_ids).reduce(KeyUse::merge)
     }
 
-    /// Returns the keys of the recurring schedules.
-    pub fn recurring_keys(&self) -> Vec<Bytes> {
-        let recurring = self
-            .records
-            .iter()
-            .filter(|original| original.held.repeats());
-        recurring
-            .filter_map(|original| original.held.schedule_key().cloned())
+    /// Returns the schedule keys of all records, or only those of recurring schedules.
+    pub fn schedule_keys(&self, only_recurring: bool) -> Vec<Bytes> {
+        let held = self.records.iter().map(|original| &original.held);
+        let held = held.filter(|held| held.repeats() || !only_recurring);
+        held.filter_map(|held| held.schedule_key().cloned())
             .collect()
     }
 }

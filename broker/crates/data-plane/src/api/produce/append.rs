@@ -39,7 +39,10 @@ use super::{
     },
     ACKS_ALL, Outcome, OwnBatch, SYNC_TIMEOUT,
 };
-use crate::{Broker, key_placements::Admission};
+use crate::{
+    Broker,
+    key_placements::{Admission, Sender},
+};
 
 /// A batch that waits beyond its deadline checks so often whether this node still leads its partition.
 const LEADER_CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -80,11 +83,12 @@ impl<'a> Request<'a> {
     }
 
     fn admission(self, partition: &Partition) -> Admission<'a> {
-        Admission::new(
-            self.broker,
-            (self.client_id, self.wants_effects),
-            partition.key,
-        )
+        let sender = Sender {
+            client_id: self.client_id,
+            is_own_writer: self.wants_effects,
+            gets_errors: self.acks != 0,
+        };
+        Admission::new(self.broker, sender, partition.key)
     }
 }
 
@@ -105,12 +109,8 @@ pub fn check(
         placements: checked.placements.clone(),
         ..BatchReport::default()
     };
-    let is_held = |key: &bytes::Bytes| {
-        matches!(
-            Loader::new(partition.held()).load_keyed(key, true),
-            Ok(Some(_))
-        )
-    };
+    let is_held =
+        |key: &bytes::Bytes| matches!(Loader::new(partition.held()).load_by_key(key), Ok(Some(_)));
     run_in_place(|| report.placements.leave_out_held(is_held));
     request.admission(partition).check(&report)?;
     Ok(checked)
@@ -405,6 +405,7 @@ fn rules(
             schedules_need_java: config.checks_partition
                 && topic.partitioner_setting() == PartitionerSetting::Any,
             places_keyless: request.places_keyless,
+            has_just_grown: topic.has_just_grown(time.earliest),
         }),
         headers,
         message_ids: partition.id_hash(),

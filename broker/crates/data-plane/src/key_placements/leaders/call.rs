@@ -16,7 +16,7 @@ pub(super) const FIND_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Schedule keys. Nodes of release 0.4.0 send and require a `null` after each.
 pub(super) type SoughtKeys = Vec<(Vec<u8>, ())>;
-/// Schedule keys, each with the partition that has its recurring schedule.
+/// Schedule keys, each with the partition that has its recurring schedule; in a topic that refuses misplaced records, any record.
 pub(super) type FoundKeys = Vec<(Vec<u8>, i32)>;
 
 /// A call about some partitions of a topic. The last two need [`metadata::KEY_PLACEMENT_LEVEL`].
@@ -32,7 +32,7 @@ pub(crate) enum Call {
         partitions: Vec<i32>,
         version: u64,
     },
-    /// Asks for the [`FoundRecord`]s, and whether all partitions were searched.
+    /// Asks for the [`FoundRecord`]s.
     FindCancelled {
         topic: TopicId,
         partitions: Vec<i32>,
@@ -73,14 +73,15 @@ pub(crate) enum Sought {
 }
 
 impl Sought {
-    pub(crate) fn of(cancel: &Cancel) -> Self {
-        match &cancel.target {
+    /// Returns the record of a cancel; `None` for a cancel by schedule id without a record key, which names a record only in its own partition.
+    pub(crate) fn of(cancel: &Cancel) -> Option<Self> {
+        Some(match &cancel.target {
             CancelTarget::Key(key) => Self::Key(key.to_vec()),
-            CancelTarget::Id(id) => {
-                let key = cancel.record_key.as_deref().and_then(schedule_key_of);
-                Self::Id(*id, key.unwrap_or_default().into_owned())
-            }
-        }
+            CancelTarget::Id(id) => Self::Id(
+                *id,
+                schedule_key_of(cancel.record_key.as_ref()?)?.into_owned(),
+            ),
+        })
     }
 }
 

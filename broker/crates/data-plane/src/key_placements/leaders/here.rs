@@ -5,7 +5,7 @@ use std::{collections::HashMap, sync::Arc};
 use bytes::Bytes;
 use common::{
     record_defaults::schedule_key_of,
-    units::{PartitionKey, TopicId},
+    units::{PartitionKey, ScheduleId, TopicId},
 };
 use futures::future::try_join_all;
 use partition::{
@@ -17,7 +17,7 @@ use serde_json::Value;
 use tokio::{task::spawn_blocking, time::Instant};
 
 use super::call::{Call, FIND_TIMEOUT, FoundKeys, FoundRecord, InUse, Sought, SoughtKeys};
-use crate::Broker;
+use crate::{Broker, key_placements::rules::refuses};
 
 /// Returns the answer to a call.
 pub(crate) async fn answer(broker: &Broker, call: Call) -> Result<Value, String> {
@@ -28,7 +28,9 @@ pub(crate) async fn answer(broker: &Broker, call: Call) -> Result<Value, String>
         }
         Call::FindKeys(topic, partitions, keys) => {
             let (partitions, closed) = open(broker, topic, &partitions);
-            on_disk(move || Ok((find_schedules(&partitions, &keys)?, closed))).await
+            let image = broker.metadata.image();
+            let finds_all = (image.topic_by_id(topic)).is_some_and(|topic| refuses(&image, topic));
+            on_disk(move || Ok((find_keys(&partitions, &keys, finds_all)?, closed))).await
         }
         Call::InUse {
             topic,
@@ -40,16 +42,14 @@ pub(crate) async fn answer(broker: &Broker, call: Call) -> Result<Value, String>
             partitions,
             sought,
         } => {
-            let (partitions, closed) = open(broker, topic, &partitions);
+            let (partitions, _) = open(broker, topic, &partitions);
             let deadline = Instant::now() + FIND_TIMEOUT;
             on_disk(move || {
-                let (mut found, mut is_complete) = (Vec::new(), closed.is_none());
-                for partition in &partitions {
-                    // Requests for the records report errors of the disk.
-                    is_complete &= Instant::now() < deadline
-                        && find_cancelled(partition, &sought, &mut found).is_ok();
-                }
-                Ok((found, is_complete))
+                let sought = SoughtRecords::of(sought);
+                let in_time = partitions.iter().take_while(|_| Instant::now() < deadline);
+                // Requests for the records report errors of the disk.
+                let found = in_time.flat_map(|it| sought.find(it).unwrap_or_default());
+                Ok(found.collect::<Vec<_>>())
             })
             .await
         }
@@ -100,16 +100,20 @@ fn has_schedules(partitions: &[Arc<Partition>]) -> Result<bool, HeldError> {
     Ok(false)
 }
 
-/// Finds the recurring schedules with these keys. One that has ended does not count: its key may be in use in another partition since.
-fn find_schedules(
+/// Finds the recurring schedules with these keys, or `all` records. A schedule that has ended does not count: its key may be in use in another partition since.
+fn find_keys(
     partitions: &[Arc<Partition>],
     keys: &SoughtKeys,
+    all: bool,
 ) -> Result<FoundKeys, HeldError> {
     let mut found = FoundKeys::new();
     for partition in partitions {
         let mut loader = Loader::new(partition.held());
         for (key, ()) in keys {
-            if loader.load_by_key(key)?.is_some_and(|held| held.repeats()) {
+            if loader
+                .load_by_key(key)?
+                .is_some_and(|held| all || held.repeats())
+            {
                 found.push((key.clone(), partition.key.index));
             }
         }
@@ -158,45 +162,47 @@ async fn in_use(
     Ok(answer)
 }
 
-/// Adds the sought records that a partition holds to `found`.
-fn find_cancelled(
-    partition: &Partition,
-    sought: &[Sought],
-    found: &mut Vec<FoundRecord>,
-) -> Result<(), HeldError> {
-    let held = partition.held();
-    if held.size().records == 0 {
-        return Ok(());
-    }
-    let ids = sought.iter().filter_map(|sought| match sought {
-        Sought::Id(id, _) => Some(*id),
-        Sought::Key(_) => None,
-    });
-    let by_id = held.find_all(&ids.collect::<Vec<_>>())?;
-    let by_id: HashMap<_, _> = by_id.iter().map(|held| (held.id, held)).collect();
-    let mut loader = Loader::new(held);
-    for (place, sought) in sought.iter().enumerate() {
-        let created = match sought {
-            Sought::Key(key) if held.holds_key_in_transaction(&Bytes::copy_from_slice(key)) => {
-                Some(None)
+/// The records that some cancels name, each with the place of its cancel.
+#[derive(Default)]
+struct SoughtRecords {
+    keys: Vec<Bytes>,
+    by_key: HashMap<Bytes, usize>,
+    ids: Vec<ScheduleId>,
+    by_id: HashMap<(ScheduleId, Vec<u8>), usize>,
+}
+
+impl SoughtRecords {
+    fn of(sought: Vec<Sought>) -> Self {
+        let mut all = Self::default();
+        for (place, sought) in sought.into_iter().enumerate() {
+            match sought {
+                Sought::Key(key) => _ = all.by_key.insert(key.into(), place),
+                Sought::Id(id, key) => _ = all.by_id.insert((id, key), place),
             }
-            Sought::Key(key) => loader.load_by_key(key)?.map(|held| Some(held.created.0)),
-            Sought::Id(id, key) => (by_id.get(id))
-                .filter(|held| {
-                    held.record
-                        .key
-                        .as_deref()
-                        .and_then(schedule_key_of)
-                        .as_deref()
-                        == Some(key)
-                })
-                .map(|held| Some(held.created.0)),
-        };
-        found.extend(created.map(|created_ms| FoundRecord {
+        }
+        all.keys = all.by_key.keys().cloned().collect();
+        all.keys.sort_unstable();
+        all.ids = all.by_id.keys().map(|(id, _)| *id).collect();
+        all
+    }
+
+    /// Returns those that a partition holds.
+    fn find(&self, partition: &Partition) -> Result<Vec<FoundRecord>, HeldError> {
+        let held = partition.held();
+        if held.size().records == 0 {
+            return Ok(Vec::new());
+        }
+        let by_key = held.created_by_key(&self.keys)?.into_iter();
+        let by_key = by_key.filter_map(|(key, created)| Some((*self.by_key.get(key)?, created)));
+        let by_id = held.find_all(&self.ids)?.into_iter().filter_map(|held| {
+            let key = schedule_key_of(held.record.key.as_ref()?)?.into_owned();
+            Some((*self.by_id.get(&(held.id, key))?, Some(held.created)))
+        });
+        let found = by_key.chain(by_id).map(|(place, created)| FoundRecord {
             place,
             partition: partition.key.index,
-            created_ms,
-        }));
+            created_ms: created.map(|at| at.0),
+        });
+        Ok(found.collect())
     }
-    Ok(())
 }

@@ -122,8 +122,8 @@ pub async fn in_use(broker: &Broker, topic: TopicId) -> Result<InUse, String> {
     Ok(answers.into_iter().fold(InUse::NONE, InUse::merge))
 }
 
-/// Returns those keys that the partition `own` lacks, and whose recurring schedules are in other partitions.
-pub async fn schedules_elsewhere(
+/// Returns those keys that the partition `own` lacks, and that others have: as schedules, or in a topic that refuses misplaced records.
+pub async fn held_elsewhere(
     broker: &Broker,
     topic: &Topic,
     own: &Partition,
@@ -152,48 +152,37 @@ pub async fn schedules_elsewhere(
     Ok(found)
 }
 
-/// The result of [`find_cancelled`].
-#[derive(Debug)]
-pub(super) struct Search {
-    pub(super) found: Vec<FoundRecord>,
-    /// Whether each partition was searched for each cancel.
-    pub(super) is_complete: bool,
-}
-
-/// Returns the records that some cancels name in the partitions of a topic, without the partition `except`. Ends with the first call that finds some.
+/// Returns the records that some cancels name in the partitions of a topic, without the partition `except`. Ends with the first call that finds some, or
+/// after a second. Leaves out the partitions that do not answer.
 pub(super) async fn find_cancelled(
     broker: &Broker,
     (topic, except): (TopicId, Option<i32>),
     sought: &[Sought],
-) -> Search {
+) -> Vec<FoundRecord> {
     let (image, deadline) = (broker.metadata.image(), Instant::now() + call::FIND_TIMEOUT);
-    let mut search = Search {
-        found: Vec::new(),
-        is_complete: true,
-    };
     let Some(of_image) = image.topic_by_id(topic) else {
-        return search;
+        return Vec::new();
     };
     for (number, some) in sought.chunks(CANCELS_PER_CALL).enumerate() {
-        if !search.found.is_empty() || Instant::now() >= deadline {
-            search.is_complete = false;
-            break;
-        }
         let call = |partitions| Call::FindCancelled {
             topic,
             partitions,
             sought: some.to_vec(),
         };
-        for answer in ask_each(broker, (of_image, except), call, deadline).await {
-            let (found, is_complete): (Vec<FoundRecord>, bool) = answer.unwrap_or_default();
-            search.is_complete &= is_complete;
-            search
-                .found
-                .extend(found.into_iter().map(|found| FoundRecord {
-                    place: number * CANCELS_PER_CALL + found.place,
-                    ..found
-                }));
+        let answers =
+            ask_each::<Vec<FoundRecord>>(broker, (of_image, except), call, deadline).await;
+        let found = answers
+            .into_iter()
+            .flatten()
+            .flatten()
+            .map(|found| FoundRecord {
+                place: number * CANCELS_PER_CALL + found.place,
+                ..found
+            });
+        let found: Vec<_> = found.collect();
+        if !found.is_empty() || Instant::now() >= deadline {
+            return found;
         }
     }
-    search
+    Vec::new()
 }

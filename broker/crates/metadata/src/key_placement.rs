@@ -140,6 +140,8 @@ impl PlacementChange {
                 let widens = learned & placement.learned != learned;
                 placement.is_scattered = seal.is_none() && (placement.is_scattered || widens);
                 placement.learned = learned;
+                // An operator who lets a topic learn anew has dealt with its earlier producers.
+                placement.earlier_partitions = 0;
             }
         }
         Outcome::Done
@@ -298,9 +300,10 @@ mod tests {
         }
         let placement = image.topics["t"].key_placement;
         assert!(placement.learned == learned && !placement.is_scattered);
-        assert_eq!(placement.earlier_partitions, 2);
+        assert_eq!(placement.earlier_partitions, 0);
         grow(&mut image, None);
-        assert!(image.topics["t"].key_placement.is_scattered);
+        let placement = image.topics["t"].key_placement;
+        assert!(placement.is_scattered && placement.earlier_partitions == 3);
     }
 
     #[test]

@@ -116,7 +116,7 @@ def test_partitions_without_replicas_leave_the_limit_to_others(cluster: Cluster,
         client.produce(name, "v", partition=0, headers={"chronos-deliver-at": str(due + 2000)})
     assert not client.flush(WAIT_S)
     cluster.node(3).kill()
-    assert "Cannot find out whether the topic has recurring schedules" in refusal(cluster, "topic", "grow", alone.topic, "2")
+    assert "Cannot find out whether the topic has schedule keys" in refusal(cluster, "topic", "grow", alone.topic, "2")
     wait_until("the healthy partition delivers", lambda: len(records(cluster, name)) == 200, WAIT_S, 0.5)
     cluster.start_all()
 

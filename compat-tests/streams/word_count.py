@@ -65,7 +65,7 @@ class Lines(threading.Thread):
                 self.left -= 1
                 words = self.rng.choices(WORDS, k=self.rng.randint(1, 6))
                 headers = {"chronos-message-id": uuid.uuid4().hex}
-                self.producer.produce(INPUT, " ".join(words), partition=self.rng.randrange(PARTITIONS), headers=headers, on_delivery=self.answered(words))
+                self.producer.produce(INPUT, " ".join(words), key=headers["chronos-message-id"], headers=headers, on_delivery=self.answered(words))
             self.producer.poll(1 / self.per_second)
 
     def finish(self):

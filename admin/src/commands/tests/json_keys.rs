@@ -36,7 +36,7 @@ admin/crates/load-generator/src/txn.rs: bench ..args ..cost transaction commit w
 admin/src/commands/clock.rs: now_ms ahead_ms
 admin/src/commands/cluster/doctor.rs: step node address ok needed problem setting
 admin/src/commands/cluster/health.rs: reason subject node message
-admin/src/commands/cluster/health.rs: status problems
+admin/src/commands/cluster/health.rs: status problems suggestions
 admin/src/commands/cluster/leaders.rs: topic partition leader epoch replicas isr lacking_ids
 admin/src/commands/cluster/mod.rs: cluster controller nodes topics partitions metadata_version level
 admin/src/commands/cluster/mod.rs: leader term log_end applied voters

@@ -331,7 +331,9 @@ impl Image {
             } => self.add_partitions(topic_id, added, (existing, seal), time_ms),
             Command::PlaceKeys { topic_id, change } => {
                 let version = self.version;
-                self.edit(topic_id, |topic| change.apply(topic, version))
+                self.edit(topic_id, |topic| {
+                    change.apply(&mut topic.key_placement, topic.partitions.len(), version)
+                })
             }
             Command::AlterTopicConfig { topic_id, changes } => self.edit(topic_id, |topic| {
                 alter(&mut topic.configs, changes);

@@ -36,6 +36,7 @@ mod report;
 mod shared_settings;
 #[cfg(test)]
 mod tests;
+mod topic_partitioners;
 
 pub use access::{Access, AccessCommand, NewUser};
 pub use awaited_inboxes::AwaitedInbox;

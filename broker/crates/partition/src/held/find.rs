@@ -16,12 +16,9 @@ use scheduler::{BOOKKEEPING, RunPlaces, Snapshot, StoreError, TimerEntry, TimerK
 use storage::{frame::CancelTarget, log::AppendError};
 
 use super::{
-    HeldRecords, HeldState, accept::Accepted, foreign_cancels::KeyedCancels, redirects::Redirected,
-    state::refused,
+    HeldRecords, HeldState, accept::Accepted, foreign_cancels::KeyedCancels,
+    records::BULK_LOOKUP_MIN, redirects::Redirected, state::refused,
 };
-
-/// Fewer records than this are looked up under the partition's lock, which takes less time than a copy of the timer files' index.
-pub(super) const BULK_LOOKUP_MIN: usize = 16;
 
 /// If the timer files change while many records are looked up, the lookup is repeated up to this many times. After that, the records are
 /// looked up while the partition is locked.

@@ -22,8 +22,8 @@ use super::{
     HeldState,
     change_request::Change,
     error::RecoveryError,
-    find::BULK_LOOKUP_MIN,
     key_index::{NewKey, PartitionKeys},
+    records::BULK_LOOKUP_MIN,
 };
 
 impl HeldState {

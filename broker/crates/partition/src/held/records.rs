@@ -23,6 +23,9 @@ use crate::OffsetAndEpoch;
 
 static OPENED: AtomicU64 = AtomicU64::new(0);
 
+/// Fewer records than this are looked up under the partition's lock, which takes less time than a copy of the timer files' index.
+pub(super) const BULK_LOOKUP_MIN: usize = 16;
+
 /// The held records of a partition. They are derived from its log alone.
 #[derive(Debug)]
 pub struct HeldRecords {

@@ -10,9 +10,9 @@ use storage::{frame::CancelTarget, kv::KvError, log::AppendError};
 
 use super::{
     HeldError, HeldRecords, HeldState,
-    find::BULK_LOOKUP_MIN,
     key_index::{Keyed, NewKey},
     read::{HeldRecord, Loader},
+    records::BULK_LOOKUP_MIN,
     state::refused,
 };
 

@@ -23,7 +23,7 @@ use crate::{
     command::Command,
     header_version::HeaderVersion,
     internal_topics::{SHARE_GROUP_STATE, is_internal},
-    key_placement::{KeyPlacement, Seal},
+    key_placement::{KeyPlacement, PlacementChange, Seal},
     outcome::Outcome,
     pull_state::PullState,
     replay_job::ReplayJob,
@@ -329,12 +329,7 @@ impl Image {
                 time_ms,
                 seal,
             } => self.add_partitions(topic_id, added, (existing, seal), time_ms),
-            Command::PlaceKeys { topic_id, change } => {
-                let version = self.version;
-                self.edit(topic_id, |topic| {
-                    change.apply(&mut topic.key_placement, topic.partitions.len(), version)
-                })
-            }
+            Command::PlaceKeys { topic_id, change } => self.place_keys(topic_id, change),
             Command::AlterTopicConfig { topic_id, changes } => self.edit(topic_id, |topic| {
                 alter(&mut topic.configs, changes);
                 Outcome::Done
@@ -383,6 +378,13 @@ impl Image {
             topic.partitions.extend(added);
             topic.grown_ms = time_ms;
             Outcome::Done
+        })
+    }
+
+    fn place_keys(&mut self, topic_id: TopicId, change: PlacementChange) -> Outcome {
+        let version = self.version;
+        self.edit(topic_id, |topic| {
+            change.apply(&mut topic.key_placement, topic.partitions.len(), version)
         })
     }
 

@@ -36,7 +36,7 @@ pub struct Cancel {
     pub is_tombstone: bool,
 }
 
-/// What a cancel has found in its partition.
+/// The result of looking up the target of a cancel in its partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CancelResult {
     /// A record that would have been delivered.

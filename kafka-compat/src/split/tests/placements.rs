@@ -1,4 +1,4 @@
-//! What a batch shows about the partitions that its producer has chosen.
+//! Tests how the split of a batch compares its record keys with the stock partitioners.
 
 use common::{headers::PULLED_FROM, partitioner::Partitioners, record_defaults::RecordDefaults};
 

@@ -75,7 +75,7 @@ pub struct Accepted {
     pub duplicates: usize,
     /// The smallest timestamp of the batch's records; `None` if it is unknown.
     pub oldest: Option<i64>,
-    /// What the records have done. It has no effects if all are stored at once.
+    /// The result of each record. The list of effects is empty if all records are stored at once.
     pub(crate) report: BatchReport,
     /// The duplicates whose originals are held. No limit counts them.
     pub(crate) redirects: Vec<Redirect>,

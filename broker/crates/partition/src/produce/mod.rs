@@ -65,7 +65,7 @@ pub struct AppendedBatch {
     pub timers_changed: Option<Urgency>,
     /// The number of duplicates that were left out.
     pub duplicates: usize,
-    /// What the records have done. Its cancels are those that have found nothing.
+    /// The result of each record. The report lists only those cancels that have found no held record.
     pub report: BatchReport,
 }
 

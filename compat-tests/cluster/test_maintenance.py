@@ -18,7 +18,7 @@ import pytest
 from confluent_kafka import TopicPartition
 from confluent_kafka.admin import NewTopic
 
-from harness.clients import consumer, producer, read_all, send_all
+from harness.clients import consumer, create_topic, producer, read_all, send_all
 from harness.cluster import Cluster, Links
 from harness.disks import SmallDisk, Volume
 from harness.environment import chronosctl, setting
@@ -204,6 +204,15 @@ def test_commands_fail_if_another_node_keeps_them_from_their_goal(scratch: Path)
         three.kill()
         wait_until("node 3 is lost", lambda: 3 not in cluster.metadata().brokers, WAIT_S)
         ctl(one, "drain 3", "no other node can lead single-0", code=1)
+
+
+def test_added_partitions_do_not_inherit_the_fewer_replicas_of_partition_0(cluster: Cluster) -> None:
+    node = cluster.nodes[0]
+    create_topic(cluster.bootstrap, "t", 2)
+    cluster.in_sync()
+    ctl(node, "move t-0 --to 1,2 --fewer-replicas")
+    node.rows("topic", "grow", "t", "3")
+    assert [len(row["replicas"]) for row in node.rows("cluster", "leaders", "-t", "t")] == [2, 3, 3]
 
 
 def test_the_doctor_finds_swapped_addresses(scratch: Path) -> None:

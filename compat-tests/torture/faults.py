@@ -329,6 +329,8 @@ def move(world: World, rng: random.Random) -> None:
     world.settle()
     topics = world.cluster.metadata().topics
     partitions = [f"{name}-{index}" for name in sorted(topics) if not name.startswith(("__", "passing")) for index in sorted(topics[name].partitions)]
+    # This topic grows meanwhile. Its new partitions get three replicas only if one of the others has three.
+    partitions = [partition for partition in partitions if partition != "partitioners-1"]
     new, *staying = rng.sample([node.number for node in world.cluster.nodes], len(NODES))
     moved = rng.sample(partitions, min(4, len(partitions)))
     with world.planned(f"{' '.join(moved)} move to {staying}, and then to {[new, *staying]}"):

@@ -264,10 +264,11 @@ fn assign(
         topic: topic.id,
         first: existing,
         count: usize::try_from(added).unwrap_or(0),
-        replication_factor: topic
-            .partitions
-            .first()
-            .map_or(1, |p| planned_replicas(p).len()),
+        // Kafka counts the replicas of partition 0, which an operator may have reduced for a while.
+        replication_factor: (topic.partitions.iter())
+            .map(|partition| planned_replicas(partition).len())
+            .max()
+            .unwrap_or(1),
     };
     Ok(place(broker, new))
 }

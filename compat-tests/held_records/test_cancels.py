@@ -64,6 +64,10 @@ def test_a_cancel_reaches_a_record_before_its_marker(cluster: Cluster, name: str
 def test_produce_does_not_guess_the_partition_of_an_id(node: Node) -> None:
     create_topic(node.kafka, "t", 50)
     assert "its own schedule ids" in node.ctl("produce", "t", "-v", "", "-H", f"{CANCEL}=0").stderr
+    create_topic(node.kafka, "any", 50, {"chronos.schedule.partitioner": "any"})
+    by_key = ("-k", "k", "-H", f"{CANCEL}=0")
+    assert "its own schedule ids" in node.ctl("produce", "any", *by_key).stderr
+    assert [ctl(node, "produce", *more, *by_key)[0]["effect"] for more in (["t"], ["any", "--partitioner", "java"])] == ["not_found"] * 2
     # A cancel needs no value.
     assert [ctl(node, "produce", "t", "-s", "k", *more)[0]["effect"] for more in (("-v", "v", "--deliver-after", "1h"), ("-H", f"{CANCEL}=key"))] == ["held", "cancelled"]
     assert [ctl(node, "produce", "t", "-v", "v", "--message-id", "1")[0]["effect"] for _ in range(3)] == ["delivered", "duplicate", "duplicate"]

@@ -1,5 +1,6 @@
 //! `chronosctl produce`: writes records for delivery now or later.
 
+mod placement;
 mod report;
 
 use std::{
@@ -17,26 +18,21 @@ use admin_client::{
     endpoint::Endpoint,
     producer::{Ack, NotAcked, Producer},
     record_headers::{
-        CANCEL, DELIVER_AFTER, DELIVER_AT, DELIVER_BY, DELIVER_SPREAD, MESSAGE_ID, REPEAT,
-        SCHEDULE_KEY,
+        CANCEL, DELIVER_AFTER, DELIVER_AT, DELIVER_BY, DELIVER_SPREAD, MESSAGE_ID, SCHEDULE_KEY,
     },
     time::{delay, fixed, now_ms},
 };
-use anyhow::{Context, ensure};
+use anyhow::Context;
 use clap::{
     Args,
     builder::{OsStringValueParser, PossibleValuesParser, TypedValueParser},
 };
-use common::{
-    partitioner::{
-        LEARNED_SETTING, PARTITIONER_SETTING, Partitioner, PartitionerSetting, Partitioners,
-    },
-    record_defaults::KEY_SETTING,
-};
+use common::partitioner::Partitioner;
 use output::Format;
 use tokio::sync::mpsc;
 use uuid::Uuid;
 
+use self::placement::Placement;
 use super::schedule::Repeat;
 
 /// The most bytes and lines of the input that are sent together. The broker stores them with one sync.
@@ -113,7 +109,9 @@ pub(super) fn partitioner_parser() -> impl TypedValueParser<Value = Partitioner>
 struct Sender<'a> {
     producer: Producer,
     args: &'a ProduceArgs,
-    partitioner: Partitioner,
+    placement: &'a Placement,
+    /// A warning to print with the first ack.
+    warning: Option<String>,
     format: Format,
 }
 
@@ -124,51 +122,15 @@ pub(super) async fn run(
 ) -> anyhow::Result<ExitCode> {
     let mut producer = Producer::open(bootstrap, &args.topic, args.partition).await?;
     let settings = producer.settings().await;
-    let setting = |name: &str| settings.get(name).map_or("", |value| value.trim());
     let has_key_option = args.schedule_key.is_some();
     add_options_as_headers(&mut args);
-    let cancels_by_key =
-        last_header(&args, CANCEL).is_some_and(|what| what.eq_ignore_ascii_case(b"key"));
-    let is_named = has_key_option
-        || cancels_by_key
-        || last_header(&args, REPEAT).is_some()
-        || setting(KEY_SETTING).eq_ignore_ascii_case("true");
-    let schedule_key = last_header(&args, SCHEDULE_KEY).map(|key| OsString::from_vec(key.to_vec()));
-    let (mode, learned) = (
-        PartitionerSetting::of(setting(PARTITIONER_SETTING)),
-        Partitioners::listed(setting(LEARNED_SETTING)),
-    );
-    let teaches = mode == PartitionerSetting::Auto && (is_named || schedule_key.is_some());
-    let usual = if is_named || teaches {
-        Partitioner::Java
-    } else {
-        Partitioner::Librdkafka
-    };
-    // A record without any key is placed by its message id, in the same way whatever the topic learns.
-    let has_key = args.key.is_some() || schedule_key.is_some();
-    let of_topic = mode.of_own_writer(if has_key { learned } else { Partitioners::ALL }, usual);
-    let is_guess = teaches && producer.partitions > 1 && learned != of_topic.into();
-    if is_guess && args.partition.is_none() && args.partitioner.is_none() {
-        output::warn(&format!(
-            "the topic learns the partitioner {} from this key, and then refuses others; if your producers have another one, set {PARTITIONER_SETTING}",
-            of_topic.name()
-        ));
-    }
-    args.key = args
-        .key
-        .or(schedule_key.filter(|_| is_named || args.partitioner.is_some()));
+    let placement = Placement::choose(&args, has_key_option, &settings, producer.partitions)?;
     let cancels = last_header(&args, CANCEL).is_some();
-    let cancels_by_id = cancels && !cancels_by_key;
-    let is_placed = args.partition.is_some() || args.key.is_some() || producer.partitions == 1;
-    ensure!(
-        is_placed || !cancels_by_id,
-        "each partition of {} has its own schedule ids; name that of the record with --partition",
-        args.topic
-    );
     let mut sender = Sender {
         producer,
         args: &args,
-        partitioner: args.partitioner.unwrap_or(of_topic),
+        placement: &placement,
+        warning: placement.warning(),
         format,
     };
     match (&args.value, &args.file) {
@@ -194,7 +156,7 @@ impl<'a> Sender<'a> {
         let headers =
             headers.map(|(name, value)| (name.as_bytes().into(), Some(value.as_slice().into())));
         Record {
-            key: self.args.key.as_deref().map(OsStrExt::as_bytes),
+            key: self.placement.key.as_deref().map(OsStrExt::as_bytes),
             value: Some(value),
             timestamp: now_ms(),
             headers: headers.collect(),
@@ -202,8 +164,9 @@ impl<'a> Sender<'a> {
     }
 
     async fn send(&mut self, records: &[Record<'_>]) -> Result<Vec<Ack>, NotAcked> {
-        let (args, partitioner) = (self.args, self.partitioner);
-        let key = args.key.as_deref().map(OsStrExt::as_bytes);
+        let args = self.args;
+        let partitioner = self.placement.partitioner;
+        let key = self.placement.key.as_deref().map(OsStrExt::as_bytes);
         let schedule_key = last_header(args, SCHEDULE_KEY);
         // librdkafka places an empty key at random, where no cancel would find it.
         let hashes_empty = partitioner != Partitioner::Librdkafka || schedule_key.is_some();
@@ -220,7 +183,10 @@ impl<'a> Sender<'a> {
         self.producer.send(records, &place).await
     }
 
-    fn print(&self, acks: &[Ack]) -> anyhow::Result<()> {
+    fn print(&mut self, acks: &[Ack]) -> anyhow::Result<()> {
+        if let Some(warning) = self.warning.take() {
+            output::warn(&warning);
+        }
         acks.iter()
             .try_for_each(|ack| report::print(self.format, self.args, *ack))
     }

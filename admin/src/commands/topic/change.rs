@@ -229,7 +229,7 @@ pub(super) async fn run(
             output::rows(format, &[row(answer.topic)])?;
             output::note(
                 format,
-                "restart the running producers that set schedule keys or message ids; until they know the new partitions, their records are refused",
+                "restart the running producers that set schedule keys or message ids, so that they use the new partitions",
             );
             was_dry(format, dry_run);
         }

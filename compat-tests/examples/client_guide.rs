@@ -49,10 +49,8 @@ async fn main() -> Result<(), Box<dyn Error>> {
             .await
             .map_err(|(error, _)| error)
     };
-    let (ann, bob) = (
-        ("chronos-schedule-key", "ann"),
-        ("chronos-schedule-key", "bob"),
-    );
+    let ann = ("chronos-schedule-key", "ann");
+    let bob = ("chronos-schedule-key", "bob");
     send(
         "ann",
         "dentist at 9",

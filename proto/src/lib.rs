@@ -42,6 +42,14 @@ pub mod admin {
             }
         }
 
+        impl Topic {
+            /// Returns the value of a setting, whatever its source is.
+            pub fn setting(&self, name: &str) -> Option<&str> {
+                let setting = self.settings.iter().find(|setting| setting.name == name)?;
+                setting.value.as_deref().map(str::trim)
+            }
+        }
+
         impl std::ops::Add for Rates {
             type Output = Self;
 

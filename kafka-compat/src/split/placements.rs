@@ -90,7 +90,7 @@ impl Placements {
         schedule_key: &Bytes,
         rules: &ScheduleRules,
     ) -> bool {
-        let (index, count) = (rules.partition, rules.partition_count);
+        let count = rules.partition_count;
         let key = if rules.places_keyless || count < 2 {
             record.key().or(Some(schedule_key))
         } else {
@@ -103,7 +103,7 @@ impl Placements {
         {
             self.first_keys.push(hash);
         }
-        let agreeing = key.map(|key| Partitioners::agreeing(key, index, count));
+        let agreeing = key.map(|key| Partitioners::agreeing(key, rules.partition, count));
         self.keyed.push(Placement {
             offset_delta: record.offset_delta,
             key: schedule_key.clone(),

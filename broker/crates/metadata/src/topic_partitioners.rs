@@ -183,8 +183,14 @@ mod tests {
         backup.add_key_use_of(&image);
         assert_eq!(backup.topics, image.topics);
         for (names, is_scattered) in [("java", false), ("java,sarama", true)] {
-            let (seal, learned) = (None, Partitioners::listed(names));
-            change(&mut image, PlacementChange::Reset { seal, learned });
+            let learned = Partitioners::listed(names);
+            change(
+                &mut image,
+                PlacementChange::Reset {
+                    seal: None,
+                    learned,
+                },
+            );
             assert_eq!(image.topics["t"].key_placement.is_scattered, is_scattered);
         }
     }

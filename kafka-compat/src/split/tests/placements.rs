@@ -17,10 +17,8 @@ fn seventh(defaults: RecordDefaults) -> RecordRules {
 
 #[test]
 fn each_command_with_a_schedule_key_is_placed_by_its_record_key() {
-    let (rules, java) = (
-        seventh(RecordDefaults::default()),
-        Partitioners::listed("java"),
-    );
+    let rules = seventh(RecordDefaults::default());
+    let java = Partitioners::listed("java");
     for (more, is_held) in [
         (Some((DELIVER_AFTER, "1h")), true),
         (Some((REPEAT, "@hourly")), true),
@@ -53,7 +51,8 @@ fn each_command_with_a_schedule_key_is_placed_by_its_record_key() {
 
 #[test]
 fn only_a_new_message_id_of_a_producer_needs_a_record_key() {
-    let (id, copied) = ((MESSAGE_ID, "1"), crate::record_headers::applied_id(b"1"));
+    let id = (MESSAGE_ID, "1");
+    let copied = crate::record_headers::applied_id(b"1");
     let copied = (APPLIED, str::from_utf8(&copied).unwrap());
     let several = seventh(RecordDefaults::default());
     let mut own = several.clone();

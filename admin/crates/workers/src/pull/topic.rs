@@ -197,9 +197,9 @@ impl Sink {
                 .unwrap_or_default(),
         };
         let setting = |name: &str| {
-            let found = topic.settings.iter().find(|setting| setting.name == name);
-            found
-                .map(|setting| setting.value().trim().to_ascii_lowercase())
+            topic
+                .setting(name)
+                .map(str::to_ascii_lowercase)
                 .with_context(|| {
                     format!(
                         "the worker's user needs DescribeConfigs on the topic {}",

@@ -167,7 +167,8 @@ impl Import {
         let mut unsent: BTreeMap<i32, Unsent> = BTreeMap::new();
         let mut unsent_bytes = 0;
         let mut problems = BTreeMap::new();
-        let (source_end, partitioner) = (self.source_end, self.placement.required());
+        let source_end = self.source_end;
+        let partitioner = self.placement.required();
         let mut send = async |partition, part: Unsent| {
             copies.filter.partitions = vec![partition];
             let source = Source::Imported(pb::ImportedRecords {

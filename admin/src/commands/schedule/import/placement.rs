@@ -49,16 +49,11 @@ pub(super) struct Placement {
 
 impl Placement {
     pub(super) fn new(topic: &pb::Topic, chosen: Option<Partitioner>) -> anyhow::Result<Self> {
-        let value = |name: &str| {
-            let setting = topic.settings.iter().find(|setting| setting.name == name);
-            setting.map_or("", |setting| setting.value().trim())
-        };
+        let value = |name: &str| topic.setting(name).unwrap_or_default();
         let setting = PartitionerSetting::of(value(PARTITIONER_SETTING));
         let of_topic = setting.partitioners(Partitioners::listed(value(LEARNED_SETTING)));
-        let (has_several, takes_any) = (
-            topic.partition_count > 1,
-            setting == PartitionerSetting::Any,
-        );
+        let has_several = topic.partition_count > 1;
+        let takes_any = setting == PartitionerSetting::Any;
         let checks_keys = has_several && !takes_any;
         ensure!(
             !checks_keys || chosen.is_none_or(|chosen| of_topic.contains(chosen)),
@@ -86,7 +81,8 @@ impl Placement {
 
     /// Decides how a timer is placed, and notes where it was.
     pub(super) fn choose(&mut self, timer: &Timer) -> Result<Choice, String> {
-        let (origin, schedule_key) = (&timer.origin, timer.header(SCHEDULE_KEY));
+        let origin = &timer.origin;
+        let schedule_key = timer.header(SCHEDULE_KEY);
         let key = hashed_key(&timer.record);
         let is_exported = origin.schedule_id.is_some();
         let named = origin.partition.filter(|_| !is_exported);

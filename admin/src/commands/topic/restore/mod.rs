@@ -212,9 +212,10 @@ impl Restore<'_> {
             node: &self.source,
             records: &self.source_records,
             redriven: pb::GetDeadLetterTopicResponse::default(),
-            reads_headers: settings::value(topic, settings::SCHEDULE_ENABLE) != Some("false"),
+            reads_headers: topic.setting(settings::SCHEDULE_ENABLE) != Some("false"),
         };
-        if settings::value(old, DEAD_LETTER_ENABLE)
+        if old
+            .setting(DEAD_LETTER_ENABLE)
             .is_some_and(|value| value.eq_ignore_ascii_case("true"))
         {
             let mut client = GroupServiceClient::new(self.source.channel().clone())

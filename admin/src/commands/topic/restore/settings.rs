@@ -28,12 +28,6 @@ const RETENTION_BYTES: &str = "retention.bytes";
 /// Groups get at least this time to read the records that they had left.
 const READING_MS: i64 = 3_600_000;
 
-/// Returns the value of a setting, whatever its source is.
-pub(super) fn value<'a>(topic: &'a pb::Topic, name: &str) -> Option<&'a str> {
-    let setting = topic.settings.iter().find(|setting| setting.name == name)?;
-    setting.value.as_deref().map(str::trim)
-}
-
 /// Returns the settings that were set for a topic.
 pub(super) fn own(topic: &pb::Topic) -> Values {
     let own = topic
@@ -47,14 +41,16 @@ pub(super) fn own(topic: &pb::Topic) -> Values {
 /// Returns the settings that a topic gets from its backup. A topic from an earlier release must still take any partitioner.
 pub(super) fn of_backup(old: &pb::Topic) -> Values {
     let mut values = own(old);
-    let takes_any = value(old, PARTITIONER_SETTING).filter(|value| *value == "any");
+    let takes_any = old
+        .setting(PARTITIONER_SETTING)
+        .filter(|value| *value == "any");
     values.extend(takes_any.map(|any| (PARTITIONER_SETTING.into(), any.into())));
     values
 }
 
 /// Returns the setting that gives a new topic the partitioners that its backup has learned.
 pub(super) fn learned(old: &pb::Topic) -> Option<(String, String)> {
-    let names = value(old, LEARNED_SETTING)?;
+    let names = old.setting(LEARNED_SETTING)?;
     (Partitioners::listed(names) != Partitioners::ALL)
         .then(|| (LEARNED_SETTING.into(), names.into()))
 }
@@ -93,7 +89,7 @@ fn raise(
     let usual = wanted
         .get(name)
         .map(|value| value.trim())
-        .or_else(|| value(old, name));
+        .or_else(|| old.setting(name));
     let usual = usual?
         .parse()
         .ok()

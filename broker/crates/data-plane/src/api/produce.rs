@@ -82,13 +82,13 @@ pub(super) async fn handle(
     let image = broker.metadata.image();
     let begun = Instant::now();
     let client_id = caller.client_id();
-    let wants_effects = (request.unknown_tagged_fields).contains_key(&common::effect::TAG);
+    // Only `chronosctl` asks for the effects.
+    let is_own_writer = (request.unknown_tagged_fields).contains_key(&common::effect::TAG);
     let shared = append::Request {
         broker,
         client_id: &client_id,
-        wants_effects,
-        // Only `chronosctl` asks for the effects.
-        places_keyless: wants_effects,
+        is_own_writer,
+        places_keyless: is_own_writer,
         version,
         acks,
         may_set_aside: true,

@@ -2,7 +2,7 @@
 
 use common::{effect::Effect, key_use::KeyUse, units::PartitionKey};
 use kafka_compat::records::{BatchReport, Cancel, Refusal};
-use metadata::MetadataError;
+use metadata::{Image, MetadataError, Topic};
 use tokio::time::Instant;
 
 use super::{
@@ -43,13 +43,12 @@ impl<'a> Admission<'a> {
             return None;
         }
         let image = self.broker.metadata.image();
-        let topic = image.topic_by_id(self.partition.topic)?;
-        Some(Rules::of(
-            &image,
-            (topic, self.partition.index),
-            self.sender,
-            self.broker.now(),
-        ))
+        Some(self.rules_of(&image, image.topic_by_id(self.partition.topic)?))
+    }
+
+    fn rules_of(&self, image: &Image, topic: &Topic) -> Rules {
+        let partition = (topic, self.partition.index);
+        Rules::of(image, partition, self.sender, self.broker.now())
     }
 
     /// Returns whether a batch may be appended now. Its report was made for a topic with so many `partitions`.
@@ -146,13 +145,15 @@ impl<'a> Admission<'a> {
 
     /// Keeps the faults of an appended batch for the health check. `checks_partition` is the setting `chronos.schedule.partition.check`.
     pub(crate) fn report(&self, report: &BatchReport, checks_partition: bool) {
-        let Some(rules) = self.rules(report) else {
+        if is_plain(report) {
             return;
-        };
-        let (findings, image) = (&self.broker.key_findings, self.broker.metadata.image());
+        }
+        let image = self.broker.metadata.image();
         let Some(topic) = image.topic_by_id(self.partition.topic) else {
             return;
         };
+        let rules = self.rules_of(&image, topic);
+        let findings = &self.broker.key_findings;
         // A pull job can turn the check off by itself, and does not know the producers of its inbox.
         let is_pulled = image.is_pulled(&topic.name);
         let sender = || {

@@ -74,7 +74,7 @@ impl Rules {
         let has_just_grown = topic.has_just_grown(now);
         let is_earlier = (index.unsigned_abs() as usize) < topic.key_placement.earlier_partitions;
         Self {
-            has_keyless_ids: topic.header_version < HeaderVersion::LATEST
+            has_keyless_ids: topic.header_version <= HeaderVersion::OF_LEVEL_3
                 && topic.partitioner_setting() == PartitionerSetting::Named(Partitioner::Java),
             partitions: topic.partitions.len(),
             refuses: sender.gets_errors && refuses(image, topic),
@@ -145,10 +145,8 @@ impl Rules {
 
     /// Returns those cancels without a record in their partition that wait for a search in the others.
     pub(super) fn sought<'a>(&self, report: &'a BatchReport) -> impl Iterator<Item = &'a Cancel> {
-        let (can_search, is_scattered) = (
-            self.learns && self.partitions > 1,
-            self.placement.is_scattered,
-        );
+        let can_search = self.learns && self.partitions > 1;
+        let is_scattered = self.placement.is_scattered;
         report.cancels.iter().filter(move |cancel| {
             can_search
                 && match cancel.target {

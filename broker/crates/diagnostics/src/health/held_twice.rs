@@ -41,7 +41,8 @@ pub fn sample_keys(
         .filter(|p| count_of(p) > 1 && p.held().has_keys());
     let keyed: Vec<_> = keyed.take(KEYS_MAX).collect();
     let each = KEYS_PER_PARTITION.min(KEYS_MAX / keyed.len().max(1));
-    let (mut samples, mut agreeing) = (Vec::new(), BTreeMap::new());
+    let mut samples = Vec::new();
+    let mut agreeing = BTreeMap::new();
     for partition in keyed {
         let mut loader = Loader::new(partition.held());
         let topic = image.topic_by_id(partition.key.topic);

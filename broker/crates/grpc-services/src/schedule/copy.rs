@@ -110,7 +110,8 @@ pub(super) async fn respond(
         copy_placement::keys_held_elsewhere(&broker, &partition, &originals, misplaced).await?;
     let keys = keys.filter(|_| !is_dry_run);
     copy_placement::note(&broker, keys).await?;
-    let (of, node) = (Arc::clone(&partition), Arc::clone(&broker));
+    let of = Arc::clone(&partition);
+    let node = Arc::clone(&broker);
     // The copy ends if the client leaves.
     let ended = CancellationToken::new();
     let _ends = ended.clone().drop_guard();

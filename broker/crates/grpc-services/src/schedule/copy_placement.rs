@@ -79,7 +79,8 @@ pub(super) async fn keys_held_elsewhere(
     originals: &Originals,
     misplaced: bool,
 ) -> Result<HashSet<Bytes>, Status> {
-    let (image, mut found) = (broker.metadata.image(), HashSet::new());
+    let image = broker.metadata.image();
+    let mut found = HashSet::new();
     let topic = image.topic_by_id(partition.key.topic);
     if let Some(topic) = topic.filter(|_| misplaced || partition.config().checks_partition) {
         for keys in originals.schedule_keys(!misplaced).chunks(KEYS_PER_SEARCH) {

@@ -76,10 +76,7 @@ impl HeldState {
             found.complete(&mut accepted.report, |_| false);
             return at_once(found);
         };
-        found.complete(&mut accepted.report, |target| {
-            let mut commands = self.commands.for_target(target);
-            commands.any(|(_, command)| command.held_successor().is_some())
-        });
+        found.complete(&mut accepted.report, |target| self.commands.holds(target));
         self.in_transaction(producer_id, &accepted.keys, found)
     }
 

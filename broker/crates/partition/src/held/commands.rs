@@ -157,6 +157,12 @@ impl Commands {
         transactions.filter_map(|(producer, of)| Some((*producer, of.by_target.get(target)?)))
     }
 
+    /// Returns whether an open transaction holds a record under a target.
+    pub(super) fn holds(&self, target: &CancelTarget) -> bool {
+        let mut commands = self.for_target(target);
+        commands.any(|(_, command)| command.held_successor().is_some())
+    }
+
     /// Returns the number of a transaction's commands.
     pub(super) fn count(&self, producer_id: i64) -> usize {
         (self.by_producer.get(&producer_id)).map_or(0, |of| of.by_target.len())

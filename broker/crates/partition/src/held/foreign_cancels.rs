@@ -9,7 +9,12 @@ use kafka_compat::records::BatchReport;
 use scheduler::TimerEntry;
 use storage::{frame::CancelTarget, log::AppendError};
 
-use super::{HeldError, HeldRecords, read::Loader, redirects::Redirected, state::refused};
+use super::{
+    HeldRecords,
+    read::{Loader, unless_damaged},
+    redirects::Redirected,
+    state::refused,
+};
 
 /// The cancels by schedule id of a batch that have record keys.
 #[derive(Debug)]
@@ -55,14 +60,7 @@ impl<'a> KeyedCancels<'a> {
         timers.retain(|timer| self.names(timer));
         let mut records = HashMap::with_capacity(timers.len());
         for (timer, loaded) in timers.iter().zip(Loader::new(held).load_all(&timers)) {
-            let record = match loaded {
-                Err(error)
-                    if error.is_damage() || matches!(error, HeldError::DamagedReplica(_)) =>
-                {
-                    None
-                }
-                loaded => loaded.map_err(refused)?,
-            };
+            let record = unless_damaged(loaded).map_err(refused)?;
             records.insert(timer.key.id, record.map(|held| held.record.key));
         }
         let compared = (self.cancels).extract_if(.., |(_, id, _)| records.contains_key(id));

@@ -1,7 +1,7 @@
 //! Finds out whether a partition has schedule keys that would break if their partitions changed.
 
 use common::{key_use::KeyUse, partitioner::Partitioners};
-use scheduler::TimerKey;
+use scheduler::BOOKKEEPING;
 use serde::{Deserialize, Serialize};
 
 use super::{HeldError, HeldRecords, read::Loader};
@@ -56,7 +56,9 @@ impl HeldRecords {
             in_use.has_undecided = !state.commands.is_empty();
         }
         let index = self.key.index.unsigned_abs() as usize;
-        let (mut loader, mut from, mut sampled) = (Loader::new(self), Vec::new(), 0);
+        let mut loader = Loader::new(self);
+        let mut from = Vec::new();
+        let mut sampled = 0;
         // The index keeps the keys of delivered records until a sweep.
         while self.stored_size().records > 0 {
             let entries = self.keys_from(&from, KEYS_PER_READ)?;
@@ -68,8 +70,7 @@ impl HeldRecords {
                 let Some(held) = loader.load_keyed(key, with_ended)? else {
                     continue;
                 };
-                let (due, id) = (held.due, held.id);
-                let has_ended = TimerKey { due, id }.is_bookkeeping();
+                let has_ended = BOOKKEEPING.contains(&held.due);
                 in_use = in_use.merge(KeysInUse {
                     has_held: !has_ended,
                     has_ended,

@@ -76,7 +76,8 @@ impl HeldRecords {
 
     /// Returns the held records with these ids, and follows no redirect. Blocks on the disk.
     pub fn find_all(&self, ids: &[ScheduleId]) -> Result<Vec<HeldRecord>, HeldError> {
-        let (mut loader, mut found) = (Loader::new(self), Vec::new());
+        let mut loader = Loader::new(self);
+        let mut found = Vec::new();
         for (id, hold_due) in self.due_times(ids)? {
             if let Some(entry) = self.locate(id, hold_due)? {
                 found.extend(loader.load_if_whole(&entry)?);
@@ -221,6 +222,18 @@ impl<'a> Loader<'a> {
             Err(HoldError::Read(_, error)) => Err(failed(error.into())),
             Err(HoldError::Damaged(at, error)) => Err(failed(HeldError::Frame(at, error))),
         }
+    }
+}
+
+/// Returns a loaded record, or `None` if this replica's copy is damaged.
+pub(super) fn unless_damaged(
+    loaded: Result<Option<HeldRecord>, HeldError>,
+) -> Result<Option<HeldRecord>, HeldError> {
+    match loaded {
+        Err(error) if error.is_damage() || matches!(error, HeldError::DamagedReplica(_)) => {
+            Ok(None)
+        }
+        loaded => loaded,
     }
 }
 

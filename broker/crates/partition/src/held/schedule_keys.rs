@@ -11,7 +11,7 @@ use storage::{frame::CancelTarget, kv::KvError, log::AppendError};
 use super::{
     HeldError, HeldRecords, HeldState,
     key_index::{Keyed, NewKey},
-    read::{HeldRecord, Loader},
+    read::{HeldRecord, Loader, unless_damaged},
     records::BULK_LOOKUP_MIN,
     state::refused,
 };
@@ -194,11 +194,8 @@ impl HeldRecords {
     ) -> Result<HashMap<&'a Bytes, Option<TimestampMs>>, HeldError> {
         let mut state = self.lock();
         self.write_keys(&mut state)?;
-        let is_undecided = |key: &&Bytes| {
-            let target = CancelTarget::Key(Bytes::clone(key));
-            let mut commands = state.commands.for_target(&target);
-            commands.any(|(_, command)| command.held_successor().is_some())
-        };
+        let is_undecided =
+            |key: &&Bytes| state.commands.holds(&CancelTarget::Key(Bytes::clone(key)));
         let undecided = keys
             .iter()
             .take_while(|_| !state.commands.is_empty())
@@ -324,10 +321,7 @@ fn check_decided(
 /// Returns whether a held record has this schedule key. After a power loss, the index may name an id that was lost with the log's end, and
 /// that another record has now. If the record cannot be read, the index is believed: a cancel must reach the intact copies of other replicas.
 fn has_key(loader: &mut Loader<'_>, entry: &TimerEntry, key: &Bytes) -> Result<bool, AppendError> {
-    let held = match loader.read(entry) {
-        Err(error) if error.is_damage() || matches!(error, HeldError::DamagedReplica(_)) => None,
-        held => held.map_err(refused)?,
-    };
+    let held = unless_damaged(loader.read(entry)).map_err(refused)?;
     Ok(held.is_none_or(|held| held.schedule_key() == Some(key)))
 }
 

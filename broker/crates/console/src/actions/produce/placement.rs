@@ -32,10 +32,8 @@ pub(super) fn follow_source(
 
 /// Says where producers put the key of a record, in a topic with `count` partitions.
 pub(super) fn explain(request: &pb::ProduceRecordRequest, partition: i32, count: i32) -> Markup {
-    let (partition, count) = (
-        partition.unsigned_abs() as usize,
-        count.unsigned_abs() as usize,
-    );
+    let partition = partition.unsigned_abs() as usize;
+    let count = count.unsigned_abs() as usize;
     let key = request.key.as_ref().filter(|_| count > 1);
     let by_key = key
         .map(|key| [Partitioner::Java, Partitioner::Librdkafka].map(|it| it.partition(key, count)));

@@ -176,10 +176,9 @@ fn key_of(topic: &pb::Topic, record: &pb::ProduceRecordRequest) -> Option<(Bytes
         None if has_time => OwnRequest::Time,
         None => OwnRequest::None,
     };
-    let setting = topic.settings.iter().find(|it| it.name == KEY_SETTING);
+    let setting = topic.setting(KEY_SETTING);
     let defaults = RecordDefaults {
-        key_is_schedule_key: setting
-            .is_some_and(|it| it.value().trim().eq_ignore_ascii_case("true")),
+        key_is_schedule_key: setting.is_some_and(|it| it.eq_ignore_ascii_case("true")),
         ..RecordDefaults::default()
     };
     let implied = defaults.implied(RecordFacts {

@@ -56,8 +56,8 @@ pub(super) struct Request<'a> {
     pub(super) acks: i16,
     /// Whether an invalid record may be set aside. A gRPC client sends one record, and gets the reason instead.
     pub(super) may_set_aside: bool,
-    /// Whether the response has the [effect] of each record.
-    pub(super) wants_effects: bool,
+    /// Whether the client is `chronosctl` or the gRPC API. Their responses have the [effect] of each record.
+    pub(super) is_own_writer: bool,
     /// See [`ScheduleRules::places_keyless`].
     pub(super) places_keyless: bool,
     /// How long the request may wait until a partition is open, or until it is known whether a record is a duplicate.
@@ -73,7 +73,7 @@ impl<'a> Request<'a> {
             broker,
             client_id: "gRPC",
             version: i16::MAX,
-            wants_effects: true,
+            is_own_writer: true,
             places_keyless,
             acks: ACKS_ALL,
             may_set_aside: false,
@@ -85,7 +85,7 @@ impl<'a> Request<'a> {
     fn admission(self, partition: &Partition) -> Admission<'a> {
         let sender = Sender {
             client_id: self.client_id,
-            is_own_writer: self.wants_effects,
+            is_own_writer: self.is_own_writer,
             gets_errors: self.acks != 0,
         };
         Admission::new(self.broker, sender, partition.key)
@@ -99,10 +99,8 @@ pub fn check(
     partition: &Partition,
     batch: OwnBatch,
 ) -> Result<Checked, Refusal> {
-    let (request, config) = (
-        Request::of_grpc(broker, batch.places_keyless),
-        partition.config(),
-    );
+    let request = Request::of_grpc(broker, batch.places_keyless);
+    let config = partition.config();
     let rules = rules(request, (topic, partition), &config, broker.clock.bounds());
     let checked = check_produce(Some(batch.bytes), &rules)?;
     let mut report = BatchReport {
@@ -180,7 +178,7 @@ pub(super) async fn append(
                 })
                 .with_log_start_offset(unit.log_start.0);
             // The effects of a retry are not known any more.
-            if request.wants_effects && is_new {
+            if request.is_own_writer && is_new {
                 (answer.unknown_tagged_fields).insert(effect::TAG, effects(&appended));
             }
             // The response to a retry or a duplicate waits until the original is committed, whatever the acks are.
@@ -237,7 +235,8 @@ async fn append_records(
     let mut admission = request.admission(partition);
     let mut newer = None;
     loop {
-        let (time, topic) = (broker.clock.bounds(), newer.as_deref().unwrap_or(topic));
+        let time = broker.clock.bounds();
+        let topic = newer.as_deref().unwrap_or(topic);
         let partitions = topic.partitions.len();
         let batch = ProducedBatch {
             registry: &broker.registry,

@@ -58,7 +58,8 @@ pub(crate) async fn answer(broker: &Broker, call: Call) -> Result<Value, String>
 
 /// Returns those of some partitions that this node serves, and one of the others.
 fn open(broker: &Broker, topic: TopicId, indexes: &[i32]) -> (Vec<Arc<Partition>>, Option<i32>) {
-    let (mut open, mut closed) = (Vec::new(), None);
+    let mut open = Vec::new();
+    let mut closed = None;
     for index in indexes.iter().copied() {
         match broker.registry.get(PartitionKey { topic, index }) {
             Some(Slot::Online(partition)) => open.push(partition),
@@ -128,12 +129,11 @@ async fn in_use(
     version: u64,
 ) -> Result<Value, String> {
     broker.registry.reconciled_to(version).await;
-    let (image, now) = (broker.metadata.image(), broker.now());
+    let image = broker.metadata.image();
+    let now = broker.now();
     let of_image = image.topic_by_id(topic).ok_or("the topic is deleted")?;
-    let (count, may_have_ids) = (
-        of_image.partitions.len(),
-        of_image.key_placement.has_message_ids,
-    );
+    let count = of_image.partitions.len();
+    let may_have_ids = of_image.key_placement.has_message_ids;
     let partitions = all_open(broker, topic, indexes)?;
     let searched = partitions.clone();
     let answer = on_disk(move || {

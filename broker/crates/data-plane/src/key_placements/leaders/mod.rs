@@ -159,7 +159,8 @@ pub(super) async fn find_cancelled(
     (topic, except): (TopicId, Option<i32>),
     sought: &[Sought],
 ) -> Vec<FoundRecord> {
-    let (image, deadline) = (broker.metadata.image(), Instant::now() + call::FIND_TIMEOUT);
+    let image = broker.metadata.image();
+    let deadline = Instant::now() + call::FIND_TIMEOUT;
     let Some(of_image) = image.topic_by_id(topic) else {
         return Vec::new();
     };

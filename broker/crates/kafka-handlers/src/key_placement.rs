@@ -171,9 +171,13 @@ pub(super) async fn follow_settings(
     dry_run: bool,
 ) -> Result<(), Refused> {
     let wanted = changes.remove(LEARNED_SETTING);
-    let wanted = wanted.map(|names| Partitioners::listed(&names.unwrap_or_default()));
-    // Some tools send all values back that they have read.
-    let wanted = wanted.filter(|wanted| *wanted != topic.key_placement.learned);
+    let placement = topic.key_placement;
+    let wanted = wanted.and_then(|names| {
+        let is_reset_after_growth = names.is_none() && placement.earlier_partitions > 0;
+        let wanted = Partitioners::listed(&names.unwrap_or_default());
+        // Some tools send all values back that they have read.
+        (is_reset_after_growth || wanted != placement.learned).then_some(wanted)
+    });
     let mut after = topic.clone();
     alter(&mut after.configs, changes.clone());
     let mut own = after.configs.clone();

@@ -32,6 +32,13 @@ pub struct Notes {
     skipped: parking_lot::Mutex<HashMap<(TopicId, usize), KeyUse>>,
 }
 
+impl Notes {
+    /// Returns whether the metadata lacks facts of records that this node has appended to a topic.
+    pub(super) fn has_skipped(&self, topic: TopicId) -> bool {
+        self.skipped.lock().keys().any(|(id, _)| *id == topic)
+    }
+}
+
 /// Adds facts to a topic with so many partitions. The error is `None` after a timeout.
 async fn note_by(
     broker: &Broker,
@@ -93,9 +100,15 @@ pub(super) async fn attempt(broker: &Broker, topic: (TopicId, usize), used: KeyU
 
 /// Tries again to add the facts that [`attempt`] has skipped.
 pub(super) async fn repeat_skipped(broker: &Broker) {
-    let skipped = std::mem::take(&mut *broker.key_notes.skipped.lock());
-    for (topic, used) in skipped {
-        attempt(broker, topic, used).await;
+    let skipped = &broker.key_notes.skipped;
+    let earlier = skipped.lock().clone();
+    for (topic, used) in earlier {
+        if attempt(broker, topic, used).await {
+            let mut skipped = skipped.lock();
+            if skipped.get(&topic) == Some(&used) {
+                skipped.remove(&topic);
+            }
+        }
     }
 }
 

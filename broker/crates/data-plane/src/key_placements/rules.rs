@@ -33,6 +33,8 @@ pub(crate) struct Sender<'a> {
 pub(super) struct Rules {
     pub(super) partitions: usize,
     pub(super) refuses: bool,
+    /// Whether a cancel by schedule id for the record of another key is refused even in a pulled topic, because its sender is no pull job.
+    refuses_foreign: bool,
     /// Whether an earlier release has accepted message ids without record keys from the producers of this topic.
     has_keyless_ids: bool,
     /// Whether the cluster has the level for notes and searches.
@@ -78,6 +80,8 @@ impl Rules {
                 && topic.partitioner_setting() == PartitionerSetting::Named(Partitioner::Java),
             partitions: topic.partitions.len(),
             refuses: sender.gets_errors && refuses(image, topic),
+            refuses_foreign: sender.is_own_writer
+                && topic.partitioner_setting() != PartitionerSetting::Any,
             learns: image.learns_partitioners(),
             partitioners: topic.partitioners(),
             placement: topic.key_placement,
@@ -101,13 +105,25 @@ impl Rules {
             if !progress.has_searched && self.sought(report).next().is_some() {
                 return Step::Search;
             }
+        } else if let Some((record, fault)) = foreign(report).filter(|_| self.refuses_foreign) {
+            return Step::Refuse(record, fault);
         }
-        match report.placements.key_use() {
+        match self.facts(report) {
             Some(used) if self.learns && !progress.goes_unnoted && !self.placement.covers(used) => {
                 Step::Note(used)
             }
             _ => Step::Append,
         }
+    }
+
+    /// Returns the facts of an accepted batch for the metadata. A [misleading](Self::misleading) one rules no partitioner out.
+    fn facts(&self, report: &BatchReport) -> Option<KeyUse> {
+        let mut used = report.placements.key_use()?;
+        if self.misleading(report).is_some() {
+            used.partitioners = Partitioners::ALL;
+            used.keys_differ = true;
+        }
+        Some(used)
     }
 
     /// Returns a record that the partitioners of the topic would not always send to this partition.
@@ -176,6 +192,7 @@ mod tests {
         Rules {
             partitions: 6,
             refuses: true,
+            refuses_foreign: false,
             has_keyless_ids: false,
             learns: true,
             partitioners: learned,
@@ -249,6 +266,32 @@ mod tests {
             Step::Refuse(0, Fault::JustGrown)
         );
         assert_eq!(step(&after_growth("sarama"), &one), Step::Append);
+        let pulled = Rules {
+            refuses: false,
+            ..after_growth("")
+        };
+        let scattered = KeyUse {
+            keys_differ: true,
+            ..KeyUse::NEUTRAL
+        };
+        assert_eq!(step(&pulled, &one), Step::Note(scattered));
+    }
+
+    #[test]
+    fn a_pulled_topic_refuses_a_foreign_cancel_only_of_our_own_writers() {
+        let report = BatchReport {
+            foreign_cancel: Some(0),
+            ..BatchReport::default()
+        };
+        let steps = [false, true].map(|refuses_foreign| {
+            let rules = Rules {
+                refuses: false,
+                refuses_foreign,
+                ..topic("")
+            };
+            step(&rules, &report)
+        });
+        assert_eq!(steps, [Step::Append, Step::Refuse(0, Fault::ForeignCancel)]);
     }
 
     #[test]

@@ -129,6 +129,9 @@ async fn in_use(
     version: u64,
 ) -> Result<Value, String> {
     broker.registry.reconciled_to(version).await;
+    if broker.key_notes.has_skipped(topic) {
+        return Err("the controller does not know the latest records yet".to_owned());
+    }
     let image = broker.metadata.image();
     let now = broker.now();
     let of_image = image.topic_by_id(topic).ok_or("the topic is deleted")?;

@@ -10,7 +10,6 @@
 //! | `node::follow` | 1 | opening and removing partitions | metadata images | with the node |
 //! | `node::shared` | 1 in a cluster | the level of the folder and of connections, this node's settings in the metadata | metadata images, reloads | shutdown |
 //! | `firing::fire_loop` | 1 for each core, 4 at most | deadlines, firing | `FireHandle::watch`, commits, `timerfd` | shutdown |
-//! | `firing::show_loop` | 1 | fired records that are not due yet | fire loops, `timerfd` | after the fire loops, when all records are visible |
 //! | log writer (mutex in `storage`) | per partition | the log's end, producer state | appends | topic deleted |
 //! | sync threads (in `storage`) | 2 | `fdatasync`, `syncfs` | logs with appends | with the registry |
 //! | journal thread (in `storage`) | 1 | the journal | logs whose unsynced tails are small enough | `Syncer::close_journal` |

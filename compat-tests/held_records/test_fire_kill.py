@@ -25,8 +25,6 @@ TOPIC, PARTITIONS = "fires", 4
 ROUNDS = setting("CHRONOS_FIRE_KILLS", 8)
 # Of one thread.
 CALLS_MAX = 200
-# A node that was just started writes a FIRE so long before its records are due, and syncs it then (ADR 12).
-AHEAD_MS = 104
 # Between records at first, and how often a round is tried.
 BETWEEN_MS, TRIES = 2, 6
 
@@ -59,7 +57,7 @@ class Round:
         over = max(self.due.values()) + 500
         while self.broker.running() and now_ms() < over:
             time.sleep(0.01)
-        died, in_fire = not self.broker.running(), now_ms() >= self.start - AHEAD_MS
+        died, in_fire = not self.broker.running(), now_ms() >= self.start
         self.broker.kill()
         strace.wait()
         return died, died and in_fire

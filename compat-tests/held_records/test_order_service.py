@@ -1,6 +1,6 @@
 """Runs the order service of docs/using/transactions.md on three nodes, while the program, leaders and its coordinator are killed.
 
-Promises: each unpaid order times out once. A paid one times out at most once, and never if its cancel was committed a second before its due time.
+Promises: each unpaid order times out once. A paid one times out at most once, and never if its cancel was committed before its due time.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ from .test_copied_headers import held
 # `make test-cluster` has 10,000.
 ORDERS = setting("CHRONOS_ORDERS", 1_000)
 ORDERS_PER_S, PARTITIONS, PAID_SHARE = 100, 3, 0.7
-DELAY_S, IN_TIME_S = 4, 1
+DELAY_S = 4
 SERVICE = "order-service"
 
 pytestmark = [pytest.mark.slow, pytest.mark.cluster(base_settings=["group.initial.rebalance.delay.ms=0"])]
@@ -164,5 +164,5 @@ def test_each_unpaid_order_times_out_once(cluster: Cluster, scratch: Path, langu
     assert len(unpaid) + len(payments) == ORDERS and not unpaid - set(counts) and set(counts.values()) == {1}
     for timeout in timeouts:
         if payment := payments.get(timeout.key()):
-            assert commits.time_of(payment.partition(), payment.offset()) > int(header(timeout, "chronos-due-at")) / 1000 - IN_TIME_S, timeout.key()
+            assert commits.time_of(payment.partition(), payment.offset()) >= int(header(timeout, "chronos-due-at")) / 1000, timeout.key()
     assert len(counts) < ORDERS - len(payments) / 2, "too few cancels were in time to show anything"

@@ -13,8 +13,8 @@ pub mod wheel;
 
 pub use clock::{Agreement, Clock, ManualClock, ShiftedClock, SystemClock, TimeBounds};
 pub use store::{
-    Checkpoint, HoldPlace, Marks, NextDue, RunPlaces, RunReader, Snapshot, StoreError,
-    StoreOptions, TimerEntry, TimerStore,
+    Checkpoint, HoldPlace, Marks, RunPlaces, RunReader, Snapshot, StoreError, StoreOptions,
+    TimerEntry, TimerStore,
 };
 pub use timer_key::{BOOKKEEPING, ENDED, REDIRECTS, TimerKey};
 pub use wheel::TimingWheel;

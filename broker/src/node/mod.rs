@@ -340,11 +340,10 @@ fn start_delivery(
     stopped: &CancellationToken,
 ) -> std::io::Result<()> {
     const NAME: &str = "delivering held records";
-    let (fire_loops, show_loop) = fire.loops(clock);
-    for fire_loop in fire_loops {
+    for fire_loop in fire.loops(clock) {
         tasks.spawn_thread(NAME, "fire", fire_loop.run(stopped.clone()))?;
     }
-    tasks.spawn_thread(NAME, "show", show_loop.run())
+    Ok(())
 }
 
 /// Starts the tasks that run forward jobs and backups, maintain logs and watch the clock.

@@ -110,7 +110,7 @@ impl Ports<TcpListener> {
     }
 }
 
-/// Returns how long to wait before clients are served. The previous run may have written fired records before they were
+/// Returns how long to wait before clients are served. Release 0.4.0 may have written fired records before they were
 /// due, and readers could see them now. The timestamp of a fired record is its due time.
 fn time_until_fired_are_due(registry: &Registry) -> Duration {
     let online = registry.online();

@@ -13,8 +13,6 @@ from harness.waiting import now_ms, wait_until
 
 from ..load import COMPACTED, SHORT_SEGMENTS, Load, Sent
 
-# A record counts as delivered this long before it is due.
-FIRED_AHEAD_S = 0.3
 HOUR_MS = 3_600_000
 # A consumer has this long to read a delivered record.
 KEPT_MS = 10_000
@@ -33,7 +31,7 @@ class Held:
 
     def deliveries(self) -> set[int]:
         """Returns how often the record may have been delivered by now."""
-        if self.settled_by and self.settled_by.acked_at and self.settled_by.acked_at < self.due_ms / 1000 - FIRED_AHEAD_S:
+        if self.settled_by and self.settled_by.acked_at and self.settled_by.acked_at < self.due_ms / 1000:
             return {0}
         return {0} if self.is_far() else {0, 1} if self.settled_by else {1}
 

@@ -24,7 +24,7 @@ from harness.loads import TIMEOUT_S, read_topic
 from harness.waiting import now_ms, wait_until
 
 from ..load import Load, Sent
-from .timers import CANCEL, DELIVERED_S, IN_TIME_S, KEY, Timer
+from .timers import CANCEL, DELIVERED_S, KEY, Timer
 
 # The names that librdkafka has for its own partitioner, for Java's and for sarama's.
 PARTITIONERS = ("consistent_random", "murmur2_random", "fnv1a_random")
@@ -226,7 +226,7 @@ class MixedPartitioners(NamedTimers):
             self.counts["refused cancels with another record key"] += has_right_partitioner
         elif command.partition == timer.partition:
             self.end_timer(name, command, "cancelled")
-        elif command.acked_at <= timer.due_ms / 1000 - IN_TIME_S:
+        elif command.acked_at < timer.due_ms / 1000:
             # The timer stays held, so the model keeps it.
             self.counts["cancels acked without an answer"] += 1
             if command.acked_at - command.sent_at < LOOKUP_TIMEOUT_S:
@@ -282,7 +282,7 @@ class MixedPartitioners(NamedTimers):
             return False
         self.counts[f"accepted {kind}"] += 1
         # `in_flight` is read first: a name leaves it only after its timer has left `by_name`.
-        in_flight, until_ms = set(self.in_flight), now_ms() + IN_TIME_S * 1000
+        in_flight, until_ms = set(self.in_flight), now_ms()
         if held := [name for name, timer in before.items() if name not in in_flight and self.by_name.get(name) is timer and timer.due_ms > until_ms]:
             self.wrong(f"one of the {kind} is accepted while these names are held: {held[:3]}")
         return True

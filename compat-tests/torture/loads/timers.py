@@ -1,4 +1,4 @@
-"""The promise of cancels: a record that is cancelled or replaced a second before its due time never arrives; if later, at most once; otherwise exactly once."""
+"""The promise of cancels: a record that is cancelled or replaced before its due time never arrives; if later, at most once; otherwise exactly once."""
 
 from __future__ import annotations
 
@@ -19,7 +19,6 @@ from harness.waiting import now_ms, wait_until
 from ..load import BY_KEY, Load, Sent
 
 PARTITIONS, KEYS = 2, 30
-IN_TIME_S = 1
 DELAYS_MS = (-500, 300, 1_500, 3_000, 6_000)
 DELIVERED_S = 60
 ID, KEY, CANCEL = "chronos-message-id", "chronos-schedule-key", "chronos-cancel"
@@ -54,7 +53,7 @@ class Timer:
 
     def deliveries(self) -> set[int]:
         """Returns how often the record may arrive."""
-        if any(ending.acked_at and ending.acked_at <= self.due_ms / 1000 - IN_TIME_S for ending in self.endings):
+        if any(ending.acked_at and ending.acked_at < self.due_ms / 1000 for ending in self.endings):
             return {0}
         return {0, 1} if self.endings or self.is_doubtful else {1}
 

@@ -1,6 +1,6 @@
 """Timers in transactions that commit, abort or are fenced, beside a producer without transactions. All use the same keys, in a compacted topic.
 
-The promise: a committed record arrives once, unless a later committed command names it. If that command was acked a second before the due time, the
+The promise: a committed record arrives once, unless a later committed command names it. If that command was acked before the due time, the
 record never arrives, however late the commit is. Each transaction has a record that consumers get at once, which shows whether it was committed.
 """
 
@@ -21,7 +21,7 @@ from harness.loads import retried, transactional
 from harness.waiting import now_ms, wait_until
 
 from ..load import COMPACTED, Load, Sent
-from .timers import CANCEL, DELAYS_MS, DELIVERED_S, IN_TIME_S, KEY, PARTITIONS, key_in
+from .timers import CANCEL, DELAYS_MS, DELIVERED_S, KEY, PARTITIONS, key_in
 
 KEYS, SENDERS, TIMEOUT_MS = 150, 2, 10_000
 SCHEDULES = ("schedule a", "schedule b", "schedule c")
@@ -165,10 +165,10 @@ class TransactionalTimers(Load):
         if not self.is_committed(timer):
             return {0}
         naming = [(command, follows) for command in of_key if (follows := command.follows(timer)) is not False]
-        in_time_s = (timer.due_ms or 0) / 1000 - IN_TIME_S
+        due_s = (timer.due_ms or 0) / 1000
         # An overdue record is stored at once, which no command can undo.
-        was_held = (timer.sent.acked_at or in_time_s) < in_time_s
-        if was_held and any(follows and (command.sent.acked_at or in_time_s) < in_time_s for command, follows in naming):
+        was_held = (timer.sent.acked_at or due_s) < due_s
+        if was_held and any(follows and (command.sent.acked_at or due_s) < due_s for command, follows in naming):
             return {0}
         return {0, 1} if naming else {1}
 

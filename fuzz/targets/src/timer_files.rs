@@ -110,7 +110,7 @@ pub fn run(data: &[u8]) {
         };
         assert!(due.iter().all(|entry| entry.key.due.0 <= now), "early");
         store.insert(entry(id, now + 5));
-        if store.flush(TimestampMs(now)).is_err() || store.next_burst(1).is_err() {
+        if store.flush(TimestampMs(now)).is_err() || store.next_due().is_err() {
             return;
         }
     }

@@ -12,7 +12,7 @@ use twox_hash::XxHash3_64;
 pub use self::changes::Changed;
 use crate::{Rule, State};
 
-/// A node writes a record at most this long before it is due. A new schedule begins later than that, so that it cannot repeat the last
+/// Release 0.4.0 writes a record at most this long before it is due. A new schedule begins later than that, so that it cannot repeat the last
 /// occurrence of one that has just ended.
 pub const AHEAD_MS: i64 = 250;
 /// An occurrence that is later than this is missed.

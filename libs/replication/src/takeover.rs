@@ -1,9 +1,8 @@
-//! A new leader withholds the records that the last leader may have fired ahead of their due time.
+//! A new leader withholds the records that a leader of release 0.4.0 may have fired ahead of their due time.
 
 use crate::{Millis, Offset};
 
-/// How long before the due time a leader appends the frame that delivers a held record, at most. Two cores and a disk take so long to write a burst
-/// of a hundred thousand records.
+/// How long before the due time release 0.4.0 appends the frame that delivers a held record, at most.
 pub const FIRE_AHEAD_MS_MAX: Millis = 250;
 
 /// The first moments of a leader. Times are of the monotonic clock: the clocks of two nodes are not compared.

@@ -2,7 +2,7 @@
 
 use common::units::{DueTime, TimestampMs};
 
-use super::{NextDue, StoreError, TimerEntry, TimerStore, merge::Merge};
+use super::{StoreError, TimerEntry, TimerStore, merge::Merge};
 use crate::timer_key::TimerKey;
 
 /// The number of removed timers that one step of reading ahead skips, for each timer that it may read. After a bulk cancel there are millions,
@@ -10,30 +10,11 @@ use crate::timer_key::TimerKey;
 const SKIPPED_PER_TIMER: usize = 16;
 
 impl TimerStore {
-    /// Returns the next due time, and whether `burst_min` or more known records have this due time.
-    pub fn next_burst(&mut self, burst_min: usize) -> Result<Option<NextDue>, StoreError> {
+    /// Returns the due time of the first record, or an earlier time if many removed timers lie before it.
+    pub fn next_due(&mut self) -> Result<Option<DueTime>, StoreError> {
         let unread_from = self.read_ahead()?;
         let first = self.first_known().map(|entry| entry.key.due);
-        let Some(due) = first.into_iter().chain(unread_from).min() else {
-            return Ok(None);
-        };
-        if self.burst != Some(due) {
-            let is_due = |other: &DueTime| *other == due;
-            let on_disk = self.ahead.iter().map(|(key, _)| key.due);
-            let in_memory = self.memtable.keys().map(|key| key.due);
-            // The newest timers are not sorted, so only some of them are checked.
-            let lately = self.unsorted.iter().rev().take(2 * burst_min);
-            let lately = lately.map(|(key, _)| key.due);
-            let seen = on_disk
-                .take_while(is_due)
-                .chain(in_memory.take_while(is_due))
-                .chain(lately.filter(is_due));
-            // No more than `ahead_max` timers are read ahead.
-            let least = burst_min.min(self.options.ahead_max);
-            self.burst = (seen.take(least).count() >= least).then_some(due);
-        }
-        let is_burst = self.burst.is_some();
-        Ok(Some(NextDue { due, is_burst }))
+        Ok(first.into_iter().chain(unread_from).min())
     }
 
     /// Removes timers that are due at `now`, at most `max`, and returns them in firing order.

@@ -71,15 +71,6 @@ pub struct TimerEntry {
     pub place: HoldPlace,
 }
 
-/// The next due time.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct NextDue {
-    /// The due time of the first record, or an earlier time if many removed timers lie before it.
-    pub due: DueTime,
-    /// Whether many records are due in the same millisecond.
-    pub is_burst: bool,
-}
-
 /// The reason why timers cannot be read or written.
 #[derive(Debug, Error)]
 pub enum StoreError {
@@ -116,8 +107,6 @@ pub struct TimerStore {
     /// The next timers of the runs behind `done`, read ahead.
     ahead: VecDeque<(TimerKey, HoldPlace)>,
     merge: Option<Merge>,
-    /// A due time that many records have. When only few of them are left, they still count as part of the burst.
-    burst: Option<DueTime>,
     /// The due times of rescheduled records.
     moved: HashMap<ScheduleId, DueTime>,
     pending: u64,

@@ -124,7 +124,6 @@ impl TimerStore {
             done: None,
             ahead: VecDeque::new(),
             merge: None,
-            burst: None,
             moved: HashMap::new(),
             pending: 0,
             pending_bytes: 0,

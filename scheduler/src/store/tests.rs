@@ -369,8 +369,8 @@ fn a_read_that_fails_loses_nothing() {
         let mut got = Vec::new();
         let mut failed = 0;
         while got.len() < 300 && failed < 3 {
-            // `next_burst` may fail, too, but must not lose timers.
-            let _ = store.next_burst(1);
+            // `next_due` may fail, too, but must not lose timers.
+            let _ = store.next_due();
             match store.pop_due(TimestampMs(i64::MAX), 7) {
                 Ok(due) => got.extend(ids(&due)),
                 Err(_) => failed += 1,
@@ -431,8 +431,8 @@ fn removed_timers_are_skipped_in_steps_and_only_once() {
     }
     store.flush(TimestampMs(NOW)).unwrap();
     let before = disk.counters().reads;
-    let next = store.next_burst(9).unwrap().unwrap();
-    assert!((NOW + 100..NOW + 10_100).contains(&next.due.0));
+    let next = store.next_due().unwrap().unwrap();
+    assert!((NOW + 100..NOW + 10_100).contains(&next.0));
     store.insert(entry(1, 20_001));
     store.insert(entry(20_000, 20_002));
     assert_eq!(

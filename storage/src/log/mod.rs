@@ -46,7 +46,6 @@ mod unit;
 
 pub use append::Noted;
 pub use append::times::AppendMark;
-pub use append::withheld::Shown;
 #[cfg(any(test, feature = "crash-disk"))]
 pub use commit::clock::ManualClock;
 pub use commit::journaling::JournalOptions;

@@ -17,7 +17,7 @@ pub(crate) struct Committed {
 
 /// The offsets of a log at one moment.
 ///
-/// *Invariant*: `log_start <= visible_stable <= visible_end <= high_watermark <= durable <= synced_end <= log_end`.
+/// *Invariant*: `log_start <= visible_stable <= visible_end <= high_watermark <= synced_end <= log_end`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Offsets {
     /// The first offset.
@@ -26,11 +26,6 @@ pub struct Offsets {
     pub visible_end: Offset,
     /// Everything below is committed.
     pub high_watermark: Offset,
-    /// Everything below is as durable as the flush policy demands, on this node and on the replicas that [`Log::limit_commit`] stands for. The high
-    /// watermark is lower only while units are withheld (ADR 12).
-    ///
-    /// [`Log::limit_commit`]: super::Log::limit_commit
-    pub durable: Offset,
     /// Everything below is as durable on this node as the flush policy demands.
     pub synced_end: Offset,
     /// The last stable offset: everything below is committed, and no visible record of an open transaction is below.
@@ -69,7 +64,6 @@ impl Offsets {
             log_start,
             visible_end,
             high_watermark,
-            durable: high_watermark.max(progress.durable_end()),
             synced_end: high_watermark.max(progress.accepted_end()),
             last_stable,
             visible_stable,
@@ -86,7 +80,6 @@ impl Offsets {
     /// double the wake-ups of a produce request.
     pub(super) fn wakes(&self, old: &Self) -> bool {
         self.high_watermark != old.high_watermark
-            || self.durable != old.durable
             || self.synced_end != old.synced_end
             || self.epoch != old.epoch
             || self.poisoned != old.poisoned
@@ -109,8 +102,7 @@ impl Offsets {
                 && self.visible_stable <= self.visible_end
                 && self.last_stable <= self.high_watermark
                 && self.visible_end <= self.high_watermark
-                && self.high_watermark <= self.durable
-                && self.durable <= self.synced_end
+                && self.high_watermark <= self.synced_end
                 && self.synced_end <= self.log_end,
             "offsets are out of order: {self:?}"
         );

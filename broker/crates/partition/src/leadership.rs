@@ -27,23 +27,10 @@ pub struct AppendedUnit {
     pub committed_at: OffsetAndEpoch,
     /// If nothing was appended, the response also waits until the replicas have confirmed this.
     pub confirmation: Option<Confirmation>,
-    /// Whether consumers can read no record of the unit. Then the response may be sent as soon as the log is durable up to `committed_at`.
-    pub is_unread: bool,
     /// The log start offset.
     pub log_start: Offset,
     /// The timestamp of the original batch, if this is a retry of one of the producer's last five batches. Then nothing was appended.
     pub duplicate_of: Option<TimestampMs>,
-}
-
-impl AppendedUnit {
-    /// Returns whether the response may be sent; an error if the unit may never be committed.
-    fn may_be_answered(&self, offsets: &Offsets) -> Result<bool, AppendError> {
-        if self.is_unread {
-            self.committed_at.is_durable(offsets)
-        } else {
-            self.committed_at.is_committed(offsets)
-        }
-    }
 }
 
 /// The right to append to a partition's log.
@@ -119,14 +106,14 @@ impl Leadership {
         unit: &AppendedUnit,
         offsets: &Offsets,
     ) -> Result<bool, AppendError> {
-        unit.may_be_answered(offsets).or_else(|error| {
+        unit.committed_at.is_committed(offsets).or_else(|error| {
             // The log is not truncated while this node leads, so the offsets of its later epochs count, too.
             let epoch = unit.committed_at.epoch;
             let last = self
                 .last_offsets
                 .lock()
                 .map(|last| Offsets { epoch, ..last });
-            match last.map(|last| unit.may_be_answered(&last)) {
+            match last.map(|last| unit.committed_at.is_committed(&last)) {
                 Some(Ok(true)) => Ok(true),
                 _ => Err(error),
             }
@@ -195,7 +182,6 @@ impl Leadership {
                 epoch,
             },
             confirmation: None,
-            is_unread: false,
             log_start,
             duplicate_of: duplicate_of.map(TimestampMs),
         })

@@ -31,17 +31,8 @@ impl OffsetAndEpoch {
 
     /// Returns whether the high watermark has reached the offset. If it never will, returns the error that an append would get.
     pub fn is_committed(self, offsets: &Offsets) -> Result<bool, AppendError> {
-        self.is_reached(offsets, offsets.high_watermark)
-    }
-
-    /// Returns whether the log is durable up to the offset, on this node and on all in-sync replicas. If it never will be, returns the error
-    /// that an append would get.
-    pub(crate) fn is_durable(self, offsets: &Offsets) -> Result<bool, AppendError> {
-        self.is_reached(offsets, offsets.durable)
-    }
-
-    fn is_reached(self, offsets: &Offsets, end: Offset) -> Result<bool, AppendError> {
-        match waits::state((self.epoch.0, self.offset), (offsets.epoch.0, end)) {
+        let high_watermark = (offsets.epoch.0, offsets.high_watermark);
+        match waits::state((self.epoch.0, self.offset), high_watermark) {
             WaitState::Reached => Ok(true),
             WaitState::EpochEnded => Err(AppendError::Fenced {
                 current: offsets.epoch,
@@ -72,12 +63,12 @@ impl OffsetAndEpoch {
     ) -> Result<bool, AppendError> {
         loop {
             let before = log.offsets();
-            if self.is_durable(&before)? {
+            if self.is_committed(&before)? {
                 return Ok(true);
             }
             // With slow links or disks, the log end needs several fetches and syncs.
             let has_moved = |offsets: &Offsets| {
-                Ok(self.is_durable(offsets)? || offsets.durable > before.durable)
+                Ok(self.is_committed(offsets)? || offsets.high_watermark > before.high_watermark)
             };
             if block_on(timeout, reached(log, has_moved))
                 .transpose()?

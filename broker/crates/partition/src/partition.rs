@@ -13,7 +13,7 @@ use std::{
 
 use common::units::{LeaderEpoch, Offset, PartitionKey, TimestampMs};
 use parking_lot::RwLock;
-use storage::log::{AppendError, FlushPolicy, Log, Needs, Offsets, Retained, RetentionRules, Role};
+use storage::log::{AppendError, Log, Needs, Offsets, Retained, RetentionRules, Role};
 use telemetry::TopicMetrics;
 
 use crate::{
@@ -30,9 +30,6 @@ use crate::{
     },
     offset_and_epoch::{has_replicas, reached, replicas_lag},
 };
-
-/// A partition counts as having ordinary records for this time after the last one.
-const SHARED_FOR_MS: i64 = 2_000;
 
 /// The result of appending the marker of a transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -59,8 +56,6 @@ pub struct Partition {
     pinned_bytes: AtomicU64,
     needed: RwLock<Needs>,
     needed_bytes: AtomicU64,
-    /// When the last record that is not held was produced, in milliseconds.
-    produced_at: AtomicI64,
     /// Held records are not copied forward before this time, in milliseconds.
     pub(super) copy_again_at: AtomicI64,
     pub(super) dedup: Dedup,
@@ -92,7 +87,6 @@ impl Partition {
             pinned_bytes: AtomicU64::new(0),
             needed: RwLock::default(),
             needed_bytes: AtomicU64::new(0),
-            produced_at: AtomicI64::new(i64::MIN),
             copy_again_at: AtomicI64::new(0),
             header_faults: HeaderFaults::default(),
             earlier_keys: EarlierKeys::default(),
@@ -224,19 +218,6 @@ impl Partition {
         self.log.set_config(config.log_config());
         self.keep_ids_for(config.dedup_window_ms);
         *self.config.write() = config;
-    }
-
-    /// Returns whether ordinary records are being produced to the partition, too. They wait behind FIRE frames that are not due yet.
-    pub fn is_shared(&self, now: TimestampMs) -> bool {
-        let since = now
-            .0
-            .saturating_sub(self.produced_at.load(Ordering::Relaxed));
-        since < SHARED_FOR_MS
-    }
-
-    /// Returns whether the log commits only records that are synced.
-    pub fn is_synced_at_once(&self) -> bool {
-        self.config.read().log_config().flush_policy == FlushPolicy::Ack
     }
 
     /// Returns how many held records the topic may deliver per second; `None` if it has no limit.

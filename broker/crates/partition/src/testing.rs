@@ -31,10 +31,7 @@ use tempfile::TempDir;
 
 use crate::{
     AppendedUnit, DedupState, Once, Partition, TopicConfig,
-    firing::{
-        fire_loop::{FireHandle, FireLoop},
-        show_loop::ShowLoop,
-    },
+    firing::fire_loop::{FireHandle, FireLoop},
     held::{HeldRecords, accept, key_index::KeyIndex},
     message_ids::{MessageIdIndex, RecentIds},
 };
@@ -57,14 +54,13 @@ pub fn new_disk() -> CrashDisk {
     disk
 }
 
-/// A partition, and the loops that fire its records.
+/// A partition, and the loop that fires its records.
 pub struct World {
     pub disk: CrashDisk,
     pub clock: Arc<ManualClock>,
     pub partition: Arc<Partition>,
     pub fire: FireHandle,
     pub fire_loop: FireLoop,
-    pub show_loop: ShowLoop,
     /// The folder of the key index. Like the page cache, it survives when the process is killed.
     pub keys: Arc<TempDir>,
     pub key_index: Arc<KeyIndex>,
@@ -173,11 +169,10 @@ impl World {
         let partition = Arc::new(partition);
         let fire = FireHandle::new(1);
         fire.watch(&partition);
-        let (mut fire_loops, show_loop) = fire.loops(&(Arc::clone(&clock) as _));
+        let mut fire_loops = fire.loops(&(Arc::clone(&clock) as _));
         Some(Self {
             disk,
             fire_loop: fire_loops.remove(0),
-            show_loop,
             clock,
             partition,
             fire,
@@ -345,7 +340,7 @@ impl World {
         self.produce(&records).unwrap().base_offset.0
     }
 
-    /// Sets the clock, and runs the loops until they have nothing left to do.
+    /// Sets the clock, and runs the fire loop until it has nothing left to do.
     pub fn tick(&mut self, now: i64) {
         self.fire.watch(&self.partition);
         self.tick_unnotified(now);
@@ -357,7 +352,6 @@ impl World {
         let mut idle = 0;
         for _ in 0..2_000 {
             let before = self.partition.offsets().log_end;
-            self.show_loop.turn();
             self.fire_loop.turn();
             let moved = self.partition.offsets().log_end != before;
             idle = if moved { 0 } else { idle + 1 };
@@ -366,7 +360,7 @@ impl World {
                 return;
             }
         }
-        panic!("the loops do not come to an end");
+        panic!("the fire loop does not come to an end");
     }
 
     /// Returns all records that a consumer can read.

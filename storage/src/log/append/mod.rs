@@ -2,12 +2,10 @@
 
 pub(super) mod sequence_gaps;
 pub(super) mod times;
-pub(super) mod withheld;
 
 use std::{
     io::{self, IoSlice},
     sync::atomic::Ordering::Relaxed,
-    time::Duration,
 };
 
 use common::units::{LeaderEpoch, Offset};
@@ -33,8 +31,6 @@ use crate::{
 pub struct Noted<'a> {
     /// Ranges of the last frame's body that the log already has. The journal refers to them instead of writing them again.
     pub copied: &'a [CopiedBytes],
-    /// The unit is withheld from readers until [`Log::show`], which is called after so long.
-    pub shown_in: Option<Duration>,
     /// The earliest timestamp of the unit's records, or an earlier one; `None` if it is not known.
     pub oldest: Option<i64>,
 }
@@ -129,10 +125,7 @@ impl Log {
             next_offset: writer.state.log_end,
             log_start: writer.log_start,
         };
-        let sync_by = noted
-            .shown_in
-            .map(|time| withheld::sync_by(time, self.syncer.now()));
-        let (policy, is_committed) = writer.progress.append(mark, count, sync_by, &config);
+        let (policy, is_committed) = writer.progress.append(mark, count, &config);
         if is_committed {
             self.commit(&mut writer, mark);
         } else {

@@ -14,7 +14,7 @@ use std::{
     path::PathBuf,
     sync::{Arc, Weak},
     thread::JoinHandle,
-    time::{Duration, Instant},
+    time::Instant,
 };
 
 use common::units::{Offset, TopicId};
@@ -91,28 +91,15 @@ impl JournalQueue {
         self.state == State::On && self.policy.takes(bytes, now)
     }
 
-    /// Adds a tail of so many bytes. With `by` its round may wait until then. Returns whether to wake the thread.
-    pub(super) fn push(
-        &mut self,
-        request: Request,
-        bytes: u64,
-        by: Option<Instant>,
-        now: Instant,
-    ) -> bool {
+    /// Adds a tail of so many bytes. Returns whether to wake the thread.
+    pub(super) fn push(&mut self, request: Request, bytes: u64, now: Instant) -> bool {
         self.tails.push_back(request);
-        self.begin_by(by.unwrap_or_else(|| {
-            let patience = if journal_policy::is_large(bytes) {
-                self.policy.patience(self.tails.len())
-            } else {
-                Duration::ZERO
-            };
-            now + patience
-        }))
-    }
-
-    /// Makes the next round begin at this time at the latest. Returns whether to wake the thread.
-    pub(super) fn begin_by(&mut self, at: Instant) -> bool {
-        let is_sooner = !self.tails.is_empty() && self.round_at.is_none_or(|other| at < other);
+        let at = if journal_policy::is_large(bytes) {
+            now + self.policy.patience(self.tails.len())
+        } else {
+            now
+        };
+        let is_sooner = self.round_at.is_none_or(|other| at < other);
         if is_sooner {
             self.round_at = Some(at);
         }

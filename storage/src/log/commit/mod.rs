@@ -21,7 +21,6 @@ use std::{
             Ordering::{Relaxed, Release},
         },
     },
-    time::Duration,
 };
 
 use common::units::{LeaderEpoch, Offset};
@@ -31,7 +30,7 @@ use tracing::error;
 
 use self::{progress::SyncRequest, tail_copies::TailCopy};
 use super::{
-    append::{times::UnsyncedMarks, withheld::Shown},
+    append::times::UnsyncedMarks,
     config::FlushPolicy,
     log::{Log, Status, Writer},
     offsets::{Committed, Offsets},
@@ -233,14 +232,14 @@ impl Log {
         true
     }
 
-    /// Moves the high watermark to the end of the units that are synced and not withheld.
+    /// Moves the high watermark to the end of the units that are synced here and on the other replicas.
     pub(super) fn advance_high_watermark(&self, writer: &mut Writer) {
         if matches!(writer.status, Status::Poisoned(_)) {
             return;
         }
         if let Some(end) = writer.progress.commit() {
             self.commit(writer, end);
-        } else if writer.progress.withholds() || writer.progress.is_limited() {
+        } else if writer.progress.is_limited() {
             // Some requests wait until a unit is synced, even if readers do not get it yet.
             self.publish(writer);
         }
@@ -341,42 +340,22 @@ impl Log {
     ) {
         let request = writer.progress.request_sync(policy);
         let tail = writer.tail_for_journal();
-        // A request that may wait must be in the queue before another append requests an earlier sync.
-        if !matches!(request, Some(SyncRequest::Soon { by: Some(_), .. })) {
-            drop(writer);
-        }
+        drop(writer);
         self.send_sync_request(request, tail);
     }
 
     fn send_sync_request(&self, request: Option<SyncRequest>, tail: u64) {
         match request {
             None => {}
-            Some(SyncRequest::Soon { request, by }) => {
+            Some(SyncRequest::Soon { request }) => {
                 let request = (Weak::clone(&self.this), request);
-                self.syncer.sync_by(request, tail, by);
+                self.syncer.sync_soon(request, tail);
             }
             Some(SyncRequest::After { request, interval }) => {
                 let request = (Weak::clone(&self.this), request);
                 self.syncer.sync_after(request, interval);
             }
-            Some(SyncRequest::Hurry) => self.syncer.hurry(),
         }
-    }
-
-    /// Lets readers get the withheld unit that ends at `end`. Waits for an append that is under way, but not longer than `patience`.
-    pub fn show(&self, end: Offset, patience: Duration) -> Shown {
-        let Some(mut writer) = self.writer.try_lock_for(patience) else {
-            return Shown::Busy;
-        };
-        writer.progress.show(end);
-        self.advance_high_watermark(&mut writer);
-        if self.committed().high_watermark >= end {
-            return Shown::Now;
-        }
-        if writer.progress.wait_for(end) {
-            self.request_sync(&mut writer, FlushPolicy::Ack);
-        }
-        Shown::Later
     }
 }
 

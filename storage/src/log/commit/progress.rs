@@ -1,17 +1,13 @@
-//! How far a log is committed: up to where it is synced, which units are withheld from readers, and which syncs are requested.
+//! How far a log is committed: up to where it is synced, and which syncs are requested.
 //!
 //! [`Progress`] only decides: it knows no disk, no lock and no clock. The log reports to it what was appended and synced, moves the high
 //! watermark as it says, and passes its requests on to the group commit.
 
-use std::{
-    collections::VecDeque,
-    time::{Duration, Instant},
-};
+use std::{collections::VecDeque, time::Duration};
 
 use common::units::Offset;
 
 use crate::log::{
-    append::withheld::Withheld,
     config::{FlushPolicy, LogConfig},
     offsets::Committed,
     segment::SEGMENT_HEADER_LEN,
@@ -30,15 +26,10 @@ pub(crate) struct Progress {
     limit: Offset,
     /// Ends of units that are not committed yet, in order.
     uncommitted: VecDeque<Committed>,
-    withheld: Withheld,
     /// Records appended since the last one that waits for a sync: `flush.messages` limits them.
     unflushed: i64,
-    /// End of the last unit that somebody waits for.
-    awaited_end: Offset,
     /// Number of the requested sync; 0 if there is none.
     requested: u64,
-    /// The requested sync may wait for those of other logs.
-    is_patient: bool,
     /// Number of the sync that is requested after `flush.ms`; 0 if there is none. Units that wait for a sync need a request of their own.
     interval_requested: u64,
     last_request: u64,
@@ -47,12 +38,10 @@ pub(crate) struct Progress {
 /// The next action of the group commit for a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum SyncRequest {
-    /// Sync it. With `by` the sync may wait for those of other logs until then.
-    Soon { request: u64, by: Option<Instant> },
+    /// Sync it.
+    Soon { request: u64 },
     /// Sync it after an interval.
     After { request: u64, interval: Duration },
-    /// Do not wait any longer with the sync that is requested.
-    Hurry,
 }
 
 impl Progress {
@@ -64,11 +53,8 @@ impl Progress {
             unsynced_end: log_end,
             limit: Offset(i64::MAX),
             uncommitted: VecDeque::new(),
-            withheld: Withheld::default(),
             unflushed: 0,
-            awaited_end: log_end,
             requested: 0,
-            is_patient: false,
             interval_requested: 0,
             last_request: 0,
         }
@@ -116,11 +102,6 @@ impl Progress {
         }
     }
 
-    /// Whether readers wait for [`Self::show`] to get some units.
-    pub(super) fn withholds(&self) -> bool {
-        !self.withheld.is_empty()
-    }
-
     /// Returns the policy for the next sync. Units that are not committed before a sync need it soon, whatever the log's policy is.
     pub(crate) fn policy(&self, configured: FlushPolicy) -> FlushPolicy {
         let last = self.uncommitted.back();
@@ -131,23 +112,16 @@ impl Progress {
         }
     }
 
-    /// Adds a unit with so many offsets that was appended. With `sync_by` it is withheld, and its sync has to begin then.
-    ///
-    /// Returns the policy for the unit, and whether it is committed already.
+    /// Adds a unit with so many offsets that was appended. Returns the policy for the unit, and whether it is committed already.
     pub(crate) fn append(
         &mut self,
         end: Committed,
         offsets: i64,
-        sync_by: Option<Instant>,
         config: &LogConfig,
     ) -> (FlushPolicy, bool) {
         self.unflushed = self.unflushed.saturating_add(offsets);
-        match sync_by {
-            Some(sync_by) => self.withheld.push(end.high_watermark, sync_by),
-            None => self.awaited_end = end.high_watermark,
-        }
         // As in Kafka, the append that reaches `flush.messages` is acked when it is synced.
-        let policy = if sync_by.is_some() || self.unflushed >= config.flush_messages {
+        let policy = if self.unflushed >= config.flush_messages {
             FlushPolicy::Ack
         } else {
             self.policy(config.flush_policy)
@@ -172,22 +146,11 @@ impl Progress {
         self.synced_end = self.synced_end.max(end);
     }
 
-    /// Stops withholding the unit that ends at `end`.
-    pub(super) fn show(&mut self, end: Offset) {
-        self.withheld.remove(end);
-    }
-
-    /// Stops withholding units.
-    pub(crate) fn show_all(&mut self) {
-        self.withheld = Withheld::default();
-    }
-
-    /// Commits the units that are synced here and on the other replicas, and not behind a withheld one. Returns the end of the last of them.
+    /// Commits the units that are synced here and on the other replicas. Returns the end of the last of them.
     pub(super) fn commit(&mut self) -> Option<Committed> {
         let mut committed = None;
         while let Some(end) = self.uncommitted.front().copied() {
-            let offset = end.high_watermark;
-            if offset > self.durable_end() || !self.withheld.allows(offset) {
+            if end.high_watermark > self.durable_end() {
                 break;
             }
             self.uncommitted.pop_front();
@@ -196,31 +159,16 @@ impl Progress {
         committed
     }
 
-    /// Notes that somebody waits for the unit that ends at `end`. Returns whether it needs a sync.
-    pub(super) fn wait_for(&mut self, end: Offset) -> bool {
-        if end <= self.synced_end {
-            return false;
-        }
-        self.awaited_end = self.awaited_end.max(end);
-        true
-    }
-
     /// Returns what to request from the group commit so that the log is synced as the policy demands; `None` if an earlier request is enough.
     pub(super) fn request_sync(&mut self, policy: FlushPolicy) -> Option<SyncRequest> {
-        let is_awaited = self.awaited_end > self.synced_end;
         if self.requested != 0 {
-            let hurries = is_awaited && self.is_patient;
-            self.is_patient &= !hurries;
-            return hurries.then_some(SyncRequest::Hurry);
+            return None;
         }
         let request = self.last_request + 1;
         let sync = match policy {
             FlushPolicy::Ack => {
-                let by = self.withheld.sync_by(self.synced_end);
-                let by = by.filter(|_| !is_awaited);
-                self.is_patient = by.is_some();
                 self.requested = request;
-                SyncRequest::Soon { request, by }
+                SyncRequest::Soon { request }
             }
             FlushPolicy::Interval(interval) if self.interval_requested == 0 => {
                 self.interval_requested = request;
@@ -256,21 +204,18 @@ impl Progress {
 
 #[cfg(test)]
 mod tests {
-    use super::{super::clock::now, *};
+    use super::*;
 
     /// What happens to a log whose units have one offset each.
     #[derive(Clone, Copy, Debug)]
     enum Event {
         Append,
-        Withhold,
         /// A sync ends up to an offset.
         Synced(i64),
-        /// The unit that ends there is shown.
-        Show(i64),
         /// Other replicas let the log commit up to an offset.
         Limit(i64),
     }
-    use Event::{Append, Limit, Show, Synced, Withhold};
+    use Event::{Append, Limit, Synced};
 
     fn end(offset: i64) -> Committed {
         Committed {
@@ -297,9 +242,9 @@ mod tests {
     type Events<'a> = &'a [(Event, i64)];
 
     #[test]
-    fn the_high_watermark_moves_to_the_end_of_what_is_synced_and_shown() {
+    fn the_high_watermark_moves_to_the_end_of_what_is_synced() {
         let (ack, os) = (FlushPolicy::Ack, FlushPolicy::Os);
-        let table: [(&str, FlushPolicy, Events<'_>); 7] = [
+        let table: [(&str, FlushPolicy, Events<'_>); 3] = [
             (
                 "appends wait for a sync",
                 ack,
@@ -309,39 +254,6 @@ mod tests {
                 "syncs end in any order",
                 ack,
                 &[(Append, 0), (Append, 0), (Synced(2), 2), (Synced(1), 2)],
-            ),
-            (
-                "a withheld unit holds back the next one",
-                ack,
-                &[(Withhold, 0), (Append, 0), (Synced(2), 0), (Show(1), 2)],
-            ),
-            (
-                "a unit is shown before it is synced",
-                ack,
-                &[(Withhold, 0), (Show(1), 0), (Synced(1), 1)],
-            ),
-            (
-                "units are shown in any order",
-                ack,
-                &[
-                    (Withhold, 0),
-                    (Withhold, 0),
-                    (Synced(2), 0),
-                    (Show(2), 0),
-                    (Show(1), 2),
-                ],
-            ),
-            (
-                "appends do not wait for a sync, but for a withheld unit",
-                os,
-                &[
-                    (Append, 1),
-                    (Withhold, 1),
-                    (Append, 1),
-                    (Synced(3), 1),
-                    (Show(2), 3),
-                    (Append, 4),
-                ],
             ),
             (
                 "the third append reaches flush.messages, and the next one waits with it",
@@ -402,18 +314,13 @@ mod tests {
             let (mut log_end, mut high_watermark) = (0, 0);
             for (event, expected) in *events {
                 let committed = match event {
-                    Append | Withhold => {
+                    Append => {
                         log_end += 1;
-                        let sync_by = matches!(event, Withhold).then(now);
-                        let (_, is_committed) = progress.append(end(log_end), 1, sync_by, &config);
+                        let (_, is_committed) = progress.append(end(log_end), 1, &config);
                         is_committed.then(|| end(log_end))
                     }
                     Synced(upto) => {
                         progress.sync(Offset(0), 0, Offset(*upto));
-                        progress.commit()
-                    }
-                    Show(end) => {
-                        progress.show(Offset(*end));
                         progress.commit()
                     }
                     Limit(end) => {
@@ -428,25 +335,16 @@ mod tests {
     }
 
     #[test]
-    fn a_requested_sync_serves_later_appends_and_waits_only_if_nobody_does() {
-        let by = Some(now());
-        let soon = |request, by| Some(SyncRequest::Soon { request, by });
+    fn a_requested_sync_serves_later_appends() {
+        let soon = |request| Some(SyncRequest::Soon { request });
         let mut progress = empty();
-        // Whether the unit is withheld, and what is requested for it.
-        let table = [
-            (true, soon(1, by)),
-            (true, None),
-            (false, Some(SyncRequest::Hurry)),
-            (false, None),
-        ];
-        for (at, (is_withheld, expected)) in (1..).zip(table) {
-            let sync_by = by.filter(|_| is_withheld);
-            let (policy, _) = progress.append(end(at), 1, sync_by, &config(FlushPolicy::Ack));
+        for (at, expected) in (1..).zip([soon(1), None, None]) {
+            let (policy, _) = progress.append(end(at), 1, &config(FlushPolicy::Ack));
             assert_eq!(progress.request_sync(policy), expected, "unit {at}");
         }
         assert!(!progress.end_request(0) && !progress.end_request(2));
         assert!(progress.end_request(1) && !progress.end_request(1));
-        assert_eq!(progress.request_sync(FlushPolicy::Ack), soon(2, None));
+        assert_eq!(progress.request_sync(FlushPolicy::Ack), soon(2));
     }
 
     #[test]
@@ -461,10 +359,7 @@ mod tests {
         progress.forget_interval();
         assert_eq!(progress.request_sync(policy), after(2));
         // A unit that waits for a sync cannot wait for the interval.
-        let soon = SyncRequest::Soon {
-            request: 3,
-            by: None,
-        };
+        let soon = SyncRequest::Soon { request: 3 };
         assert_eq!(progress.request_sync(FlushPolicy::Ack), Some(soon));
         assert!(progress.end_request(2) && progress.end_request(3));
     }
@@ -477,6 +372,5 @@ mod tests {
         assert_eq!(progress.synced_position(Offset(0)), 900);
         assert_eq!(progress.synced_position(Offset(9)), 64);
         assert_eq!(progress.synced_end(), Offset(9));
-        assert!(!progress.wait_for(Offset(9)) && progress.wait_for(Offset(10)));
     }
 }

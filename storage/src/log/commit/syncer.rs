@@ -225,18 +225,9 @@ impl Syncer {
         }
     }
 
-    /// Requests a sync of so many bytes. With `by` it may wait until then for those of other logs.
-    pub(super) fn sync_by(&self, request: Request, bytes: u64, by: Option<Instant>) {
-        self.0.queue.sync_by(request, bytes, by);
-    }
-
-    /// Begins a round of the journal now, because a log in it cannot wait any longer.
-    pub(super) fn hurry(&self) {
-        let queue = &self.0.queue;
-        let now = queue.clock.now();
-        if queue.waiting.lock().journal.begin_by(now) {
-            queue.journal_changed.notify_one();
-        }
+    /// Requests a sync of so many bytes.
+    pub(super) fn sync_soon(&self, request: Request, bytes: u64) {
+        self.0.queue.sync_soon(request, bytes);
     }
 
     /// Requests a sync after `interval`.
@@ -342,11 +333,11 @@ fn sync_all(queue: &Queue, mut logs: Vec<(Arc<Log>, u64)>, filesystem: &dyn File
 }
 
 impl Queue {
-    fn sync_by(&self, request: Request, bytes: u64, by: Option<Instant>) {
+    fn sync_soon(&self, request: Request, bytes: u64) {
         let now = self.clock.now();
         let mut waiting = self.waiting.lock();
         if waiting.journal.takes(bytes, now) {
-            if waiting.journal.push(request, bytes, by, now) {
+            if waiting.journal.push(request, bytes, now) {
                 self.journal_changed.notify_one();
             }
         } else {

@@ -70,7 +70,7 @@ impl Log {
                 .first()
                 .map_or(0, |f| f.header.last_offset_delta)
                 + 1;
-            let (needed, is_committed) = writer.progress.append(mark, count.into(), None, &config);
+            let (needed, is_committed) = writer.progress.append(mark, count.into(), &config);
             policy = needed;
             committed = is_committed.then_some(mark).or(committed);
         }

@@ -81,8 +81,7 @@ impl Log {
                 begins_segment: None,
                 ..self.describe_with_append_times(Offset(0), Vec::new())
             };
-            // Held records are acked above the high watermark.
-            let end = self.offsets().durable;
+            let end = self.offsets().high_watermark;
             // The held records of a removed segment must have their copies before the end.
             if Arc::ptr_eq(&segments, &segments_now()) {
                 return Cut {

@@ -37,10 +37,6 @@ impl Log {
         writer.sequence_gaps = SequenceGaps::new(writer.state.log_end);
         let high_watermark = self.committed().high_watermark;
         writer.progress.limit(high_watermark);
-        if role == Role::Follower {
-            // The leader decides when readers get a unit. It tells so with its high watermark.
-            writer.progress.show_all();
-        }
         self.publish(&mut writer);
         Ok(self.offsets())
     }

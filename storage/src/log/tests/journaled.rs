@@ -1,25 +1,21 @@
 //! Tests of several logs whose tails the journal makes durable together.
 
-use std::{
-    sync::{
-        Weak,
-        atomic::{AtomicU64, Ordering},
-    },
-    time::Duration,
+use std::sync::{
+    Weak,
+    atomic::{AtomicU64, Ordering},
 };
 
 use proptest::prelude::*;
 
 use super::{
     group_commit::{Hooked, until},
-    withheld::withhold,
     *,
 };
 use crate::{
     disk::OpenMode,
     journal::{Journal, JournalError, JournalRecovery},
     log::{
-        AppendError, CopiedBytes, Noted, Origin, Role, SEGMENT_HEADER_LEN, Shown,
+        AppendError, CopiedBytes, Noted, Origin, Role, SEGMENT_HEADER_LEN,
         commit::{
             journal_writer::JournalWriter,
             journaling::{self, JournalOptions},
@@ -208,7 +204,6 @@ fn append_copying(log: &Log, unit: Unit) -> Result<Appended, AppendError> {
     let copied: Vec<_> = same_in_last(log, &frame.body).into_iter().collect();
     let noted = Noted {
         copied: &copied,
-        shown_in: None,
         oldest: None,
     };
     log.append_produced(unit, noted, EPOCH, NOW_MS, Origin::CLIENT)
@@ -697,26 +692,6 @@ fn tails_need_no_sync_of_their_segments() {
         };
         assert_eq!(ends(&Log::open(options).unwrap().0)[3], end);
     }
-}
-
-/// A withheld unit is synced together with units that are awaited, or when it is shown.
-#[test]
-fn the_sync_of_a_withheld_unit_waits_for_others() {
-    let disk = empty_disk();
-    let (_syncer, logs) = with_threads(&disk, &(Arc::new(disk.clone()) as _));
-    let is_durable = |log: &Log| log.offsets().durable == log.offsets().log_end;
-    withhold(&logs[1], "later");
-    assert!(!is_durable(&logs[1]));
-    append(&logs[2], plain(1, &["another log's"]));
-    until("a round of both", || logs.iter().all(|log| is_durable(log)));
-    withhold(&logs[1], "later");
-    append(&logs[1], plain(1, &["behind it"]));
-    until("a round for what is behind it", || is_durable(&logs[1]));
-    let end = withhold(&logs[3], "later");
-    assert_eq!(logs[3].show(end, Duration::ZERO), Shown::Later);
-    until("a round when its time has come", || {
-        logs[3].offsets().high_watermark == end
-    });
 }
 
 #[test]

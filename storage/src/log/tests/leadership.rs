@@ -1,6 +1,6 @@
 //! Tests of leader epochs, and of the limit that other replicas set to commits.
 
-use super::{retention::KEEP_ALL, withheld::withhold, *};
+use super::{retention::KEEP_ALL, *};
 use crate::log::{AppendError, Role};
 
 fn opened(flush_policy: FlushPolicy) -> Arc<Log> {
@@ -20,10 +20,10 @@ fn append_in(log: &Log, epoch: i32) -> Option<i32> {
     }
 }
 
-/// Returns high watermark, durable end, synced end and log end.
-fn progress(log: &Log) -> [i64; 4] {
+/// Returns high watermark, synced end and log end.
+fn progress(log: &Log) -> [i64; 3] {
     let o = log.offsets();
-    [o.high_watermark, o.durable, o.synced_end, o.log_end].map(|o| o.0)
+    [o.high_watermark, o.synced_end, o.log_end].map(|o| o.0)
 }
 
 #[test]
@@ -97,14 +97,14 @@ fn nothing_is_committed_that_another_replica_lacks() {
         assert_eq!(append_in(&log, 1), None);
     }
     assert!(log.sync_round(0));
-    assert_eq!(progress(&log), [0, 0, 4, 4], "no replica has it yet");
+    assert_eq!(progress(&log), [0, 4, 4], "no replica has it yet");
     assert!(log.limit_commit(first, Offset(3)));
-    assert_eq!(progress(&log), [3, 3, 4, 4]);
+    assert_eq!(progress(&log), [3, 4, 4]);
     log.begin_epoch(second, Role::Follower).unwrap();
     assert!(!log.limit_commit(first, Offset(4)), "an earlier epoch");
-    assert_eq!(progress(&log), [3, 3, 4, 4]);
+    assert_eq!(progress(&log), [3, 4, 4]);
     assert!(log.limit_commit(second, Offset(i64::MAX)));
-    assert_eq!(progress(&log), [4, 4, 4, 4]);
+    assert_eq!(progress(&log), [4, 4, 4]);
 }
 
 #[test]
@@ -114,28 +114,12 @@ fn without_syncs_appends_still_wait_for_other_replicas() {
     for _ in 0..3 {
         append(&log, plain(7, &["a"]));
     }
-    assert_eq!(progress(&log), [0, 0, 3, 3]);
+    assert_eq!(progress(&log), [0, 3, 3]);
     log.limit_commit(EPOCH, Offset(2));
-    assert_eq!(progress(&log), [2, 2, 3, 3]);
+    assert_eq!(progress(&log), [2, 3, 3]);
     log.limit_commit(EPOCH, Offset(i64::MAX));
     append(&log, plain(7, &["a"]));
-    assert_eq!(progress(&log), [4, 4, 4, 4]);
-}
-
-/// A leader withholds a unit. After it is deposed, nobody shows the unit here: the new leader has it in its high watermark.
-#[test]
-fn a_follower_withholds_nothing_of_its_own() {
-    let log = opened(FlushPolicy::Ack);
-    log.begin_epoch(EPOCH, Role::Leader).unwrap();
-    log.limit_commit(EPOCH, Offset(i64::MAX));
-    withhold(&log, "later");
-    assert!(log.sync_round(0));
-    assert_eq!(progress(&log), [0, 1, 1, 1]);
-    let next = LeaderEpoch(EPOCH.0 + 1);
-    log.begin_epoch(next, Role::Follower).unwrap();
-    assert_eq!(progress(&log), [0, 0, 1, 1]);
-    log.limit_commit(next, Offset(1));
-    assert_eq!(progress(&log), [1, 1, 1, 1]);
+    assert_eq!(progress(&log), [4, 4, 4]);
 }
 
 #[test]

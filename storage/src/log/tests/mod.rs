@@ -40,7 +40,6 @@ mod torn_tail;
 mod transactions;
 mod truncate;
 mod truncation_times;
-mod withheld;
 mod workload;
 
 use std::path::{Path, PathBuf};

@@ -11,7 +11,7 @@ use super::{
 };
 use crate::{
     journal::Journal,
-    log::{JournalOptions, ManualClock, ManualSyncer, Noted, Origin},
+    log::{JournalOptions, ManualClock, ManualSyncer},
 };
 
 const LOGS: usize = 3;
@@ -91,17 +91,7 @@ impl Node {
                         idempotent(id, known.map_or(0, |p| p.last_sequence + 1), &[&value])
                     }
                 };
-                let noted = Noted {
-                    shown_in: random.random_bool(0.1).then_some(Duration::from_millis(9)),
-                    ..Noted::default()
-                };
-                let appended = log.append_produced(unit, noted, EPOCH, NOW_MS, Origin::CLIENT);
-                if let Ok(Appended::New { next_offset, .. }) = &appended
-                    && noted.shown_in.is_some()
-                {
-                    log.show(*next_offset, Duration::ZERO);
-                }
-                format!("{appended:?}")
+                format!("{:?}", log.append(unit, EPOCH, NOW_MS))
             }
             50..70 => format!("files {}", self.syncer.sync_files()),
             70..85 => format!("journal {}", self.syncer.write_journal()),

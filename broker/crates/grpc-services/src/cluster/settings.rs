@@ -80,7 +80,7 @@ async fn wait_until_applied(broker: &Arc<Broker>, is_paused: bool) -> Result<(),
         });
         let Some((node, report)) = reports.first_key_value() else {
             if is_paused {
-                // Deliveries are appended ahead of their time.
+                // Nodes of release 0.4.0 append deliveries ahead of their time.
                 sleep(Duration::from_millis(FIRE_AHEAD_MS_MAX.unsigned_abs())).await;
             }
             return Ok(());

@@ -74,8 +74,6 @@ pub struct Fire {
     pub missed: u64,
     /// The number of searches that counted them.
     searches: u64,
-    /// Due records that did not fit.
-    pub left: Vec<TimerEntry>,
     /// Records that cannot be fired.
     pub failed: Vec<(TimerEntry, HoldError)>,
 }
@@ -90,8 +88,6 @@ pub struct FireRules<'a> {
     /// The most records to deliver.
     pub max_records: usize,
     /// The wall time.
-    pub wall: TimestampMs,
-    /// The wall time, or the last due time of the frame if that is later.
     pub now: TimestampMs,
     /// The time up to which the inboxes of the partition are read.
     pub inbox_read_up_to: DueTime,
@@ -119,11 +115,10 @@ pub fn build(
     for &entry in due {
         let bytes = body.bytes.len().max(fire.own.hold_bytes());
         let is_full = bytes > 0 && bytes + entry.place.bytes as usize + GROWN_BY > FIRE_BYTES_MAX;
-        // After the first record that does not fit, smaller ones must wait, too: they would overtake it.
         let is_over = fire.fired.len() >= rules.max_records || fire.searches >= SEARCHES_MAX;
-        if is_full || is_over || !fire.left.is_empty() {
-            fire.left.push(entry);
-            continue;
+        // After the first record that does not fit, smaller ones must wait, too: they would overtake it.
+        if is_full || is_over {
+            break;
         }
         let Some(stored) = records.next() else {
             break;
@@ -158,7 +153,7 @@ impl Fire {
         let mut is_delivered = true;
         if has_conditions {
             let due = entry.key.due.0;
-            let now = rules.wall.0.max(due);
+            let now = rules.now.0;
             let expires_before = (now - rules.deadline_grace_ms).max(due);
             let parsed = ChronosHeaders::read(&record, &[]).map_err(damaged)?;
             let recurring = parsed.recurring(rules.zones, due);
@@ -179,7 +174,7 @@ impl Fire {
                 }
                 let ended = step.ended.filter(|_| rules.remembers_ended);
                 if let Some(state) = ended {
-                    let held = self.own.hold_ended(&record, key, (state, rules.wall));
+                    let held = self.own.hold_ended(&record, key, (state, rules.now));
                     held.map_err(damaged)?;
                 }
                 match step.delivered {

@@ -1,8 +1,7 @@
 //! The tasks that fire held records. Each partition of the node belongs to one of them.
 //!
 //! A loop has a deadline in its timing wheel for each of its partitions that has held records. [`FireHandle::watch`] tells it of a partition with new ones.
-//! The loop waits until these are committed, sleeps until shortly before the first one is due, and appends FIRE frames.
-//! [`super::show_loop`] makes them visible when they are due.
+//! The loop waits until these are committed, sleeps until the first one is due, and appends FIRE frames (ADR 12).
 
 mod events;
 mod inbox;
@@ -13,16 +12,13 @@ use std::{
     sync::Arc,
 };
 
-use common::units::{LeaderEpoch, PartitionKey, TimestampMs};
+use common::units::{DueTime, LeaderEpoch, PartitionKey, TimestampMs};
 use futures::{FutureExt, StreamExt, future::BoxFuture, stream::FuturesUnordered};
-use scheduler::{Clock, NextDue, TimingWheel};
+use scheduler::{Clock, TimingWheel};
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 
-use super::{
-    fair_queue::FairQueue, fire::FIRE_BYTES_MAX, lead_time::FireTime, show_loop::ShowHandle,
-    wall_timer::WallTimer,
-};
+use super::{fair_queue::FairQueue, fire::FIRE_BYTES_MAX, wall_timer::WallTimer};
 use crate::{Partition, held::hold_cache::HoldCache};
 
 /// The most records that a partition fires in its turn. This limits the memory of a burst, and other partitions need not wait long.
@@ -47,9 +43,7 @@ fn epoch_key(partition: &Partition) -> EpochKey {
 /// A partition with committed held records.
 struct Tracked {
     partition: Arc<Partition>,
-    /// The first record to fire.
-    next: NextDue,
-    /// When that record is fired.
+    /// When its first record is due, or later if the limit of its topic demands that.
     fire_at: i64,
 }
 
@@ -74,7 +68,7 @@ pub struct FireLoop {
     tracked: HashMap<PartitionKey, Tracked>,
     /// Partitions with uncommitted records, each with a `Committed` to come.
     awaited: HashSet<EpochKey>,
-    /// Partitions with a FIRE frame whose records are due, but that is not committed. Records that become due meanwhile go into the next frame: under
+    /// Partitions with a FIRE frame that is not committed. Records that become due meanwhile go into the next frame: under
     /// load, frames become larger, not more, as in a group commit.
     firing: HashSet<EpochKey>,
     /// Partitions that could not fire, each with a `Retry` to come.
@@ -88,7 +82,6 @@ pub struct FireLoop {
     events: FuturesUnordered<BoxFuture<'static, Event>>,
     /// Whether a `Poll` is to come.
     is_polling: bool,
-    show: ShowHandle,
     holds: HoldCache,
     queue: FairQueue,
     /// The size of a record in the last frame. It tells how many records fit in the next one.
@@ -106,7 +99,7 @@ impl std::fmt::Debug for FireLoop {
 }
 
 impl FireLoop {
-    fn new(handle: FireHandle, number: usize, clock: Arc<dyn Clock>, show: ShowHandle) -> Self {
+    fn new(handle: FireHandle, number: usize, clock: Arc<dyn Clock>) -> Self {
         let holds = HoldCache::new(HOLDS_BYTES_MAX / handle.inboxes.len());
         Self {
             handle,
@@ -122,7 +115,6 @@ impl FireLoop {
             dropping: HashSet::new(),
             events: FuturesUnordered::new(),
             is_polling: false,
-            show,
             holds,
             queue: FairQueue::default(),
             record_bytes: 0,
@@ -171,22 +163,14 @@ impl FireLoop {
         if let Some(inbox) = inbox {
             self.idle_waiters.append(&mut inbox.idle_waiters.lock());
         }
-        let (changed, late) = inbox.map_or_default(Inbox::take);
+        let changed = inbox.map_or_default(Inbox::take);
         if inbox.is_some_and(Inbox::is_polled) {
             self.poll_soon();
-        }
-        for frame in late {
-            // The next records of the partition wait for this frame.
-            if !self.is_replaced(&frame.partition) {
-                self.forget(frame.partition.key);
-            }
-            self.await_commit(frame, true);
         }
         for partition in changed {
             self.track(&partition);
         }
         self.fire_due();
-        self.show.lead_time().learn();
         self.respond_if_idle();
     }
 
@@ -200,7 +184,7 @@ impl FireLoop {
             return;
         }
         let delivering = self.tracked.values().filter(|t| !t.partition.is_paused());
-        let next = delivering.map(|t| t.fire_at.max(t.next.due.0));
+        let next = delivering.map(|t| t.fire_at);
         let next = next.chain(behind_inbox).min();
         for waiter in self.idle_waiters.drain(..) {
             // The caller may have given up.
@@ -222,9 +206,9 @@ impl FireLoop {
         self.forget(key);
         let now = self.clock.earliest();
         let next = match partition.held().promote_committed(now) {
-            Ok(Some(next)) if !partition.inbox_wait().may_fire(next.due) => {
+            Ok(Some(next)) if !partition.inbox_wait().may_fire(next) => {
                 if !partition.is_paused() {
-                    self.behind_inbox.insert(key, next.due.0);
+                    self.behind_inbox.insert(key, next.0);
                 }
                 None
             }
@@ -250,16 +234,10 @@ impl FireLoop {
             self.queue_for_limit(partition, next.filter(|_| can_fire), now)
         };
         if let Some(next) = next.filter(|_| !waits) {
-            let fire_at = self.fire_time(partition, next, now).fire_at(next.due);
-            let fire_at = fire_at.max(allowed_at.unwrap_or(i64::MIN));
+            let fire_at = next.0.max(allowed_at.unwrap_or(i64::MIN));
             let partition = Arc::clone(partition);
             self.deadlines.set(key, fire_at);
-            let tracked = Tracked {
-                partition,
-                next,
-                fire_at,
-            };
-            self.tracked.insert(key, tracked);
+            self.tracked.insert(key, Tracked { partition, fire_at });
         }
         if let Some(at) = uncommitted
             && self.awaited.insert(in_epoch)
@@ -280,11 +258,11 @@ impl FireLoop {
     fn queue_for_limit(
         &self,
         partition: &Arc<Partition>,
-        next: Option<NextDue>,
+        next: Option<DueTime>,
         now: TimestampMs,
     ) -> Option<i64> {
         let rate = partition.max_deliveries()?;
-        let due = next.map(|next| next.due.0).filter(|due| *due <= now.0);
+        let due = next.map(|next| next.0).filter(|due| *due <= now.0);
         let waiting = (partition.key, Arc::downgrade(partition));
         let (allowed_at, first) = self.handle.limits().queue(waiting, due, rate, now.0);
         if let Some(first) = first.and_then(|first| first.upgrade()) {
@@ -306,20 +284,6 @@ impl FireLoop {
         Some(tracked)
     }
 
-    /// Returns when the next records of a partition are fired, as far as that is known now.
-    fn fire_time(&self, partition: &Partition, next: NextDue, now: TimestampMs) -> FireTime {
-        if !partition.is_synced_at_once() || partition.max_deliveries().is_some() {
-            return FireTime::default();
-        }
-        let alone = self.show.lead_time().fire_time(false, next.is_burst);
-        let then = alone.fire_at(next.due).max(now.0);
-        if partition.is_shared(TimestampMs(then)) {
-            self.show.lead_time().fire_time(true, next.is_burst)
-        } else {
-            alone
-        }
-    }
-
     fn fire_due(&mut self) {
         let now = self.clock.earliest();
         let due: Vec<_> = std::iter::from_fn(|| self.deadlines.pop(now.0)).collect();
@@ -336,10 +300,7 @@ impl FireLoop {
                 continue;
             }
             self.queue.give(key);
-            let Some(Tracked {
-                partition, next, ..
-            }) = self.forget(key)
-            else {
+            let Some(Tracked { partition, .. }) = self.forget(key) else {
                 continue;
             };
             if !partition.has_enough_replicas() || !self.handle.lease().is_valid() {
@@ -347,21 +308,7 @@ impl FireLoop {
                 self.retry(&partition);
                 continue;
             }
-            let fire_time = self.fire_time(&partition, next, now);
-            if fire_time.fire_at(next.due) > now.0 {
-                // The partition gets ordinary records now. They must not wait for held records that are due later.
-                self.track(&partition);
-                continue;
-            }
-            let up_to = if next.is_burst {
-                next.due.0
-            } else {
-                fire_time.last_due(now).max(next.due.0)
-            };
-            let up_to = up_to
-                .max(now.0)
-                .min(partition.inbox_wait().deliverable_up_to().0);
-            let fired = self.fire_within_limit(&partition, now, TimestampMs(up_to));
+            let fired = self.fire_within_limit(&partition, now);
             if let Fired::Appended(frame) = fired {
                 bytes += frame;
             }
@@ -372,21 +319,16 @@ impl FireLoop {
         }
     }
 
-    fn fire_within_limit(
-        &mut self,
-        partition: &Arc<Partition>,
-        now: TimestampMs,
-        up_to: TimestampMs,
-    ) -> Fired {
+    fn fire_within_limit(&mut self, partition: &Arc<Partition>, now: TimestampMs) -> Fired {
         let Some(rate) = partition.max_deliveries() else {
             let mut tokens = usize::MAX;
-            return self.fire(partition, now, up_to, &mut tokens);
+            return self.fire(partition, now, &mut tokens);
         };
         let mut tokens = self.handle.limits().take(partition.key, rate, now.0);
         if tokens == 0 {
             return Fired::Nothing;
         }
-        let fired = self.fire(partition, now, up_to, &mut tokens);
+        let fired = self.fire(partition, now, &mut tokens);
         self.handle.limits().give_back(partition.key.topic, tokens);
         fired
     }

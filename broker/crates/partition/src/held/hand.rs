@@ -1,17 +1,14 @@
 //! The records that the fire loop has in hand: they are due and taken out of the timers, but their FIRE frames are not appended yet.
 
-use common::units::{Offset, TimestampMs};
+use common::units::{DueTime, Offset, TimestampMs};
 use parking_lot::MutexGuard;
-use scheduler::{BOOKKEEPING, NextDue, TimerEntry, TimerKey};
+use scheduler::{BOOKKEEPING, TimerEntry, TimerKey, TimerStore};
 
 use super::{HeldRecords, HeldState, error::RecoveryError, recurring::FIRED_AHEAD_MS_MAX};
 
-/// At least this many records that are due in the same millisecond are a burst.
-const BURST_MIN: usize = 64;
-
 impl HeldRecords {
     /// Moves committed records to the timers. Returns when the next record is due.
-    pub fn promote_committed(&self, now: TimestampMs) -> Result<Option<NextDue>, RecoveryError> {
+    pub fn promote_committed(&self, now: TimestampMs) -> Result<Option<DueTime>, RecoveryError> {
         let committed = self.log.offsets().high_watermark;
         let mut state = self.lock();
         let early = state.due_before_commit(now);
@@ -22,8 +19,8 @@ impl HeldRecords {
         if state.timers.is_full() && state.in_hand.is_empty() {
             state.timers.flush(now)?;
         }
-        let next = self.or_rebuilt(&mut state, now, |timers| timers.next_burst(BURST_MIN))?;
-        Ok(next.filter(|next| !BOOKKEEPING.contains(&next.due)))
+        let next = self.or_rebuilt(&mut state, now, TimerStore::next_due)?;
+        Ok(next.filter(|next| !BOOKKEEPING.contains(next)))
     }
 
     /// Returns the log end at which the oldest uncommitted records are committed.

@@ -5,12 +5,11 @@
 //!                                                        │ committed
 //!                                                        v
 //!                                                   timers (derived, on disk, brought up to the log by `recovery`)
-//!                                                        │ wall clock >= due - lead
+//!                                                        │ wall clock >= due
 //!                                                        v
-//!  consumers <─ shown when due <─ FIRE (an ordinary batch at the log end) <─ fire_loop: read HOLD, build, append
+//!  consumers <──── committed <──── FIRE (an ordinary batch at the log end) <─ fire_loop: read HOLD, build, append
 //! ```
-//! - *Never early*: a FIRE that is appended before its due time, so that the disk can sync it, stays hidden until the clock shows that time
-//!   ([`crate::firing::lead_time`], ADR 12); the fire loop reads the clock in every turn.
+//! - *Never early*: no FIRE is appended before its due time, so a cancel that was acked by then lies before it in the log (ADR 12).
 //! - *Never lost*: the producer is acked when the HOLD is committed; timers come from committed HOLDs (but see `due_before_commit`),
 //!   and are rebuilt from the log at start.
 //! - *Exactly once*: pending = holds − fires − cancels, by log order. A fired record carries its schedule id in the same log,

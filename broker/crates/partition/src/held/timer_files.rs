@@ -66,7 +66,7 @@ impl HeldRecords {
         // Without this lock, a second call could return before the checkpoint is written, and an old checkpoint could replace a newer one.
         let mut lacking = self.checkpointing.lock();
         if let Some(log_end) = *lacking
-            && matches!(log_end.is_durable(&self.log.offsets()), Ok(false))
+            && matches!(log_end.is_committed(&self.log.offsets()), Ok(false))
         {
             return Err(replicas_lag());
         }

@@ -104,7 +104,6 @@ impl Partition {
         };
         let config = self.config();
         let mut tracker = Tracker::new(subject, &config.zones, max);
-        // A FIRE is appended shortly before it is due, and the high watermark passes it then.
         let end = self.offsets().high_watermark;
         let mut unit = UnitFacts::default();
         let scanned = try_scan(&self.log, from, &|_| true, |frame| {

@@ -215,7 +215,6 @@ impl Partition {
                 Offset(0)
             }),
             confirmation: None,
-            is_unread: false,
             log_start: offsets.log_start,
             duplicate_of: None,
         }

@@ -246,7 +246,7 @@ impl<'a> Replay<'a> {
         }
         let is_full = self.recent.size() as u64 >= IDS_IN_MEMORY && self.recent.has_recent();
         // Another leader can truncate the log behind.
-        if is_full && next <= self.log.offsets().durable.0 {
+        if is_full && next <= self.log.offsets().high_watermark.0 {
             self.flush(Offset(next))?;
         }
         Ok(())

@@ -1,6 +1,6 @@
 //! Appends units to the log of a partition, and changes its held records and message ids in the same order.
 
-use std::{io, sync::atomic::Ordering};
+use std::io;
 
 use common::{effect::Effect, units::TimestampMs};
 use kafka_compat::records::BatchReport;
@@ -61,10 +61,6 @@ impl Partition {
         let missed = self.plan_upserts(&mut held, &mut accepted, &changes.predecessors, now)?;
         let commands = changes.commands(&accepted);
         let mut dropped = changes.dropped;
-        let is_unread = !accepted.has_ordinary();
-        if !is_unread {
-            self.produced_at.store(now.0, Ordering::Relaxed);
-        }
         let (answer, oldest) = (accepted.answer, accepted.oldest);
         let report = std::mem::take(&mut accepted.report);
         let (unit, new) = accepted.into_unit(std::mem::take(&mut dropped.entries), &commands, now);
@@ -101,7 +97,6 @@ impl Partition {
                 held.hold(appended.committed_at.offset, new.timers);
                 self.held.remember_keys(&mut held, new.keys);
             }
-            appended.is_unread = is_unread;
             appended.base_offset = answer.unwrap_or(appended.base_offset);
         }
         Ok((appended, report))

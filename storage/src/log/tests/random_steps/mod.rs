@@ -1,4 +1,4 @@
-//! Takes random steps with a log, and compares it with a list of its units. The steps are transactions, held records, records that are fired ahead,
+//! Takes random steps with a log, and compares it with a list of its units. The steps are transactions, held records, deliveries,
 //! changes of the flush policy, retention, DeleteRecords, compaction, faults of the disk, and restarts with and without the checkpoint.
 
 mod units;
@@ -38,12 +38,8 @@ enum Step {
         kind: MarkerKind,
         has_new_epoch: bool,
     },
-    /// Fires one of the held records. With `is_ahead`, it is withheld from readers until [`Step::Show`].
-    Fire {
-        which: u8,
-        is_ahead: bool,
-    },
-    Show(u8),
+    /// Fires one of the held records.
+    Fire(u8),
     Cancel(u8),
     CopyForward(u8),
     Policy(FlushPolicy),
@@ -88,9 +84,7 @@ fn step() -> impl Strategy<Value = Step> {
             .prop_map(|(producer, keys, held)| Step::Produce { producer, keys, held }),
         5 => (FIRST_TRANSACTIONAL..PRODUCERS, kind, any::<bool>())
             .prop_map(|(producer, kind, has_new_epoch)| Step::End { producer, kind, has_new_epoch }),
-        4 => (any::<u8>(), any::<bool>())
-            .prop_map(|(which, is_ahead)| Step::Fire { which, is_ahead }),
-        3 => any::<u8>().prop_map(Step::Show),
+        4 => any::<u8>().prop_map(Step::Fire),
         1 => any::<u8>().prop_map(Step::Cancel),
         1 => any::<u8>().prop_map(Step::CopyForward),
         1 => policy.prop_map(Step::Policy),
@@ -119,8 +113,6 @@ struct History {
     config: LogConfig,
     log: Arc<Log>,
     units: Units,
-    /// Base offsets and ends of the withheld units.
-    withheld: Vec<(i64, i64)>,
     /// Compaction may have removed records below this offset.
     compacted_to: i64,
     /// Number of the step. Records have it in their values.
@@ -140,7 +132,6 @@ impl History {
             disk,
             config,
             units: Units::default(),
-            withheld: Vec::new(),
             compacted_to: 0,
             number: 0,
             now_ms: NOW_MS,
@@ -159,20 +150,14 @@ impl History {
                 kind,
                 has_new_epoch,
             } => self.end(*producer, *kind, *has_new_epoch),
-            Step::Fire { which, is_ahead } => self.fire(*which, *is_ahead),
-            Step::Show(which) => {
-                if let Some(at) = usize::from(*which).checked_rem(self.withheld.len()) {
-                    let (_, end) = self.withheld.remove(at);
-                    self.log.show(Offset(end), Duration::ZERO);
-                }
-            }
+            Step::Fire(which) => self.fire(*which),
             Step::Cancel(which) => {
                 if let Some(id) = self.choose(*which) {
                     let written = Written {
                         fired_or_cancelled: Some(id),
                         ..Written::default()
                     };
-                    self.append(cancel(id), Origin::CLIENT, false, written);
+                    self.append(cancel(id), Origin::CLIENT, written);
                 }
             }
             Step::CopyForward(which) => {
@@ -181,7 +166,7 @@ impl History {
                         copied: vec![id],
                         ..Written::default()
                     };
-                    self.append(copied(&[id]), Origin::CLIENT, false, written);
+                    self.append(copied(&[id]), Origin::CLIENT, written);
                 }
             }
             Step::Policy(flush_policy) => {
@@ -190,7 +175,7 @@ impl History {
             }
             Step::Sync => {
                 let offsets = self.log.sync_round(0).then(|| self.log.offsets());
-                if let Some(offsets) = offsets.filter(|_| self.withheld.is_empty()) {
+                if let Some(offsets) = offsets {
                     assert_eq!(offsets.high_watermark, offsets.log_end);
                 }
             }
@@ -204,14 +189,10 @@ impl History {
     }
 
     /// Appends a unit. The offsets in `written` count from its base. Faults may make it fail.
-    fn append(&mut self, unit: Unit, origin: Origin, is_ahead: bool, mut written: Written) {
+    fn append(&mut self, unit: Unit, origin: Origin, mut written: Written) {
         let count = i64::from(unit.frames[0].header.last_offset_delta) + 1;
-        let noted = Noted {
-            shown_in: is_ahead.then(|| Duration::from_hours(1)),
-            ..Noted::default()
-        };
         let log = &self.log;
-        let base = match log.append_produced(unit, noted, EPOCH, self.now_ms, origin) {
+        let base = match log.append_produced(unit, Noted::default(), EPOCH, self.now_ms, origin) {
             Ok(Appended::New { base_offset, .. }) => base_offset.0,
             Err(AppendError::StorageFull | AppendError::Poisoned | AppendError::Io(_)) => return,
             other => panic!("{other:?}"),
@@ -224,8 +205,6 @@ impl History {
         for id in &mut written.held {
             *id += base;
         }
-        self.withheld
-            .extend(is_ahead.then_some((base, written.end)));
         self.units.0.push(written);
     }
 
@@ -291,7 +270,7 @@ impl History {
             held: held.into_iter().map(i64::from).collect(),
             ..Written::default()
         };
-        self.append(Unit { frames }, origin, false, written);
+        self.append(Unit { frames }, origin, written);
     }
 
     fn end(&mut self, producer: i64, kind: MarkerKind, has_new_epoch: bool) {
@@ -308,10 +287,10 @@ impl History {
             ..Written::default()
         };
         let frames = vec![frame];
-        self.append(Unit { frames }, Origin::Marker(marker), false, written);
+        self.append(Unit { frames }, Origin::Marker(marker), written);
     }
 
-    fn fire(&mut self, which: u8, is_ahead: bool) {
+    fn fire(&mut self, which: u8) {
         if let Some(id) = self.choose(which) {
             let (key, value) = (format!("k{}", which % 5), self.number.to_string());
             let unit = fired(&[(id, key.clone(), Some(value.clone()))]);
@@ -320,7 +299,7 @@ impl History {
                 fired_or_cancelled: Some(id),
                 ..Written::default()
             };
-            self.append(unit, Origin::CLIENT, is_ahead, written);
+            self.append(unit, Origin::CLIENT, written);
         }
     }
 
@@ -370,7 +349,6 @@ impl History {
     fn open(&mut self, disk: CrashDisk) {
         self.log = try_open(&disk, self.config).unwrap().0;
         self.disk = disk;
-        self.withheld.clear();
     }
 
     /// Takes a step with a fault of the disk, and opens the log again if necessary.
@@ -403,9 +381,6 @@ impl History {
     }
 
     fn check(&self, what: &str) {
-        let high_watermark = self.log.offsets().high_watermark.0;
-        let is_hidden = |(base, _): &(i64, i64)| high_watermark <= *base;
-        assert!(self.withheld.iter().all(is_hidden), "{what}: shown early");
         self.units.check(&self.log, self.compacted_to, what);
         if self.number.is_multiple_of(4) {
             for disk in [self.disk.kill(), without_checkpoint(&self.disk)] {

@@ -2,11 +2,12 @@
 
 use std::{sync::Arc, time::Duration};
 
+use common::units::DueTime;
 use futures::FutureExt;
 use tracing::error;
 
 use super::{EpochKey, FireLoop, epoch_key};
-use crate::{Partition, firing::fired_ahead::FiredFrame, held::RecoveryError};
+use crate::{OffsetAndEpoch, Partition, held::RecoveryError};
 
 /// A partition that could not append (disk full, too few replicas, no lease) is tried again after this.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
@@ -16,17 +17,21 @@ const POLL_AFTER: Duration = Duration::from_millis(20);
 /// Records that lie on a bad sector are read again after this time.
 const READ_AGAIN_AFTER: Duration = Duration::from_mins(1);
 
+/// A FIRE frame that is appended.
+pub(super) struct FiredFrame {
+    pub(super) partition: Arc<Partition>,
+    /// The end of the frame in the log.
+    pub(super) end: OffsetAndEpoch,
+    /// The due times of its records.
+    pub(super) dues: Vec<DueTime>,
+}
+
 /// An event that the loop waits for, besides due times.
 pub(super) enum Event {
     /// The oldest uncommitted records of a partition are committed, or never will be (false).
     Committed(Arc<Partition>, EpochKey, bool),
-    /// A FIRE frame is committed, so its records are visible; or it never will be.
-    Fired {
-        frame: FiredFrame,
-        committed: bool,
-        /// Whether the frame was appended in time. Then its records can only be late because the disk is slow.
-        by_disk: bool,
-    },
+    /// A FIRE frame is committed, so its records are visible; or it never will be (false).
+    Fired(FiredFrame, bool),
     /// It is time to try a partition again.
     Retry(Arc<Partition>, EpochKey),
     /// It is time to read records again that the disk did not return.
@@ -36,16 +41,12 @@ pub(super) enum Event {
 }
 
 impl FireLoop {
-    pub(super) fn await_commit(&mut self, frame: FiredFrame, by_disk: bool) {
+    pub(super) fn await_commit(&mut self, frame: FiredFrame) {
         self.firing.insert((frame.partition.key, frame.end.epoch));
         self.events.push(
             async move {
                 let committed = frame.partition.committed(frame.end).await.is_ok();
-                Event::Fired {
-                    frame,
-                    committed,
-                    by_disk,
-                }
+                Event::Fired(frame, committed)
             }
             .boxed(),
         );
@@ -59,22 +60,14 @@ impl FireLoop {
                     self.track(&partition);
                 }
             }
-            Event::Fired {
-                frame,
-                committed,
-                by_disk,
-            } => {
+            Event::Fired(frame, committed) => {
                 let partition = &frame.partition;
                 self.firing.remove(&(partition.key, frame.end.epoch));
                 self.track(partition);
                 if committed {
                     let now = self.clock.earliest();
-                    let teaches = by_disk && partition.is_synced_at_once();
-                    if let Some(last) = frame.dues.last().filter(|_| teaches) {
-                        let is_shared = partition.is_shared(now);
-                        self.show.lead_time().was_late(is_shared, now.0 - last.0);
-                    }
-                    frame.count_fired(now);
+                    let late = frame.dues.iter().map(|due| now.0 - due.0);
+                    partition.metrics.fired(late);
                 }
             }
             Event::RetryUnreadable(partition, key) => {

@@ -14,11 +14,7 @@ use scheduler::Clock;
 use tokio::sync::{Notify, oneshot};
 
 use super::{EpochKey, FireLoop, epoch_key};
-use crate::{
-    Lease, Partition,
-    firing::{fired_ahead::FiredFrame, rate_limits::RateLimits, show_loop::ShowLoop},
-    reserve::Reserve,
-};
+use crate::{Lease, Partition, firing::rate_limits::RateLimits, reserve::Reserve};
 
 /// Passes partitions to the fire loops. A clone is cheap.
 #[derive(Clone, Debug)]
@@ -38,13 +34,11 @@ pub enum Urgency {
     Soon,
 }
 
-/// Partitions and frames that a fire loop must handle.
+/// The partitions that a fire loop must handle.
 #[derive(Debug, Default)]
 pub(super) struct Inbox {
     /// Partitions whose held records changed.
     partitions: Mutex<HashMap<EpochKey, Arc<Partition>>>,
-    /// FIRE frames that were not durable when their records were due. Only frames that were fired ahead can be among them.
-    late: Mutex<Vec<FiredFrame>>,
     /// Callers of [`FireHandle::next_when_idle`].
     pub(super) idle_waiters: Mutex<Vec<oneshot::Sender<i64>>>,
     /// Whether the loop takes the partitions again soon, without being woken.
@@ -115,14 +109,6 @@ impl FireHandle {
         times.into_iter().min().map(TimestampMs)
     }
 
-    /// Passes a frame back to its fire loop, which waits until it is durable. Its records are due already.
-    pub(in crate::firing) fn was_not_durable(&self, frame: FiredFrame) {
-        if let Some(inbox) = self.inbox(frame.partition.key) {
-            inbox.late.lock().push(frame);
-            inbox.changed.notify_one();
-        }
-    }
-
     /// Returns the inbox of the loop that fires the records of a partition.
     fn inbox(&self, key: PartitionKey) -> Option<&Inbox> {
         let (_, low) = key.topic.as_u64_pair();
@@ -132,12 +118,10 @@ impl FireHandle {
         self.inboxes.get(at)
     }
 
-    /// Creates the fire loops, and the loop that makes fired records visible.
-    pub fn loops(&self, clock: &Arc<dyn Clock>) -> (Vec<FireLoop>, ShowLoop) {
-        let (show, show_loop) = ShowLoop::new(self.clone(), Arc::clone(clock));
-        let fire_loop =
-            |number| FireLoop::new(self.clone(), number, Arc::clone(clock), show.clone());
-        ((0..self.inboxes.len()).map(fire_loop).collect(), show_loop)
+    /// Creates the fire loops.
+    pub fn loops(&self, clock: &Arc<dyn Clock>) -> Vec<FireLoop> {
+        let fire_loop = |number| FireLoop::new(self.clone(), number, Arc::clone(clock));
+        (0..self.inboxes.len()).map(fire_loop).collect()
     }
 }
 
@@ -152,11 +136,9 @@ impl Inbox {
         self.is_polled.store(false, Relaxed);
     }
 
-    /// Takes the partitions whose held records changed, and the frames that were not durable when their records were due.
-    pub(super) fn take(&self) -> (Vec<Arc<Partition>>, Vec<FiredFrame>) {
+    /// Takes the partitions whose held records changed.
+    pub(super) fn take(&self) -> Vec<Arc<Partition>> {
         let mut partitions = self.partitions.lock();
-        let partitions = partitions.drain().map(|(_, partition)| partition);
-        let partitions = partitions.collect();
-        (partitions, std::mem::take(&mut self.late.lock()))
+        partitions.drain().map(|(_, partition)| partition).collect()
     }
 }

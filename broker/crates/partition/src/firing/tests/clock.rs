@@ -145,7 +145,7 @@ fn a_clock_step_of_ten_days_is_fired_in_several_turns() {
     }
     let clock: Arc<dyn Clock> = Arc::new(ManualClock::at(TimestampMs(T0 + 10 * DAY)));
     let fire = FireHandle::new(1);
-    let mut fire_loop = fire.loops(&clock).0.remove(0);
+    let mut fire_loop = fire.loops(&clock).remove(0);
     for world in &worlds {
         fire.watch(&world.partition);
     }

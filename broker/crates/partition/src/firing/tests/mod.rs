@@ -1,6 +1,5 @@
 //! Tests that control the clock and disk of a partition. No record may fire early, get lost, or fire twice.
 
-mod ahead;
 mod changes;
 mod clock;
 mod commands;
@@ -9,6 +8,7 @@ mod competing_upserts;
 mod copied_forward;
 mod crowded;
 mod disk_faults;
+mod due_time;
 mod ended;
 mod model;
 mod reads;

@@ -123,7 +123,7 @@ async fn a_change_that_does_not_wake_the_loop_is_delivered() {
     let world = World::new();
     let stop = tokio_util::sync::CancellationToken::new();
     let fire = crate::firing::fire_loop::FireHandle::new(1);
-    let (mut loops, _show) = fire.loops(&(Arc::clone(&world.clock) as _));
+    let mut loops = fire.loops(&(Arc::clone(&world.clock) as _));
     let running = tokio::spawn(loops.remove(0).run(stop.clone()));
     for round in 1..=3 {
         world.hold(T0 + round);

@@ -6,6 +6,7 @@ import urllib.request
 from pathlib import Path
 
 import pytest
+from confluent_kafka import KafkaError
 
 from backups.steps import ctl, values
 from harness.clients import CONNECT_AT_ONCE, create_topic, producer
@@ -13,21 +14,48 @@ from harness.cluster import Cluster
 from harness.commands import rows
 from harness.disks import SmallDisk
 from harness.node import Node
+from harness.probes import ask
 from harness.waiting import WAIT_S, now_ms, wait_until
+from harness.wire.batch import Record, batch
 
 from .test_copied_headers import AFTER, ID, KEY, fail_over, held, send
 
 AT, CANCEL = "chronos-deliver-at", "chronos-cancel"
 
 
-def offsets(kafka: str, topic: str, *batch: tuple[str, dict[str, str]], partition: int = 0) -> list[int]:
+def offsets(kafka: str, topic: str, *records: tuple[str, dict[str, str]], partition: int = 0) -> list[int]:
     """Sends values with headers as one batch. Returns the offsets of their acks."""
     client, acked = producer(kafka, **CONNECT_AT_ONCE, **{"linger.ms": 200}), []
     client.list_topics(topic, WAIT_S)
-    for value, headers in batch:
+    for value, headers in records:
         client.produce(topic, value, partition=partition, headers=headers, on_delivery=lambda error, message: acked.append(error or message.offset()))
     assert not client.flush(WAIT_S)
     return acked
+
+
+def test_with_acks_1_a_held_record_is_acked_only_when_it_is_committed(cluster: Cluster) -> None:
+    create_topic(cluster.bootstrap, "t")
+    create_topic(cluster.bootstrap, "strict", config={"min.insync.replicas": "3"})
+    cluster.in_sync()
+    leader = cluster.leader("t")
+    rows(cluster, "cluster", "move", "strict-0", "--to", ",".join(str(node.number) for node in [leader, *cluster.others(leader)]))
+    plain, later = Record(None, b"v"), Record(None, b"v", ((AFTER.encode(), b"1h"),))
+
+    def produce(topic: str, *records: Record) -> int:
+        data = {"Index": 0, "Records": batch(list(records), timestamp=now_ms())}
+        body = {"TransactionalId": None, "Acks": 1, "TimeoutMs": 30_000, "TopicData": [{"Name": topic, "PartitionData": [data]}]}
+        return ask(leader, "Produce", 7, body, 40)["Responses"][0]["PartitionResponses"][0]["ErrorCode"]
+
+    follower = cluster.others(leader, cluster.controller())[0]
+    follower.freeze()
+    try:
+        # The ordinary record shows the commit of its batch, which waits until the follower has left the in-sync replicas.
+        assert produce("t", later, plain) == 0
+        latest = {"ReplicaId": -1, "Topics": [{"Name": "t", "Partitions": [{"PartitionIndex": 0, "Timestamp": -1}]}]}
+        assert ask(leader, "ListOffsets", 1, latest)["Topics"][0]["Partitions"][0]["Offset"] == 2
+        assert [produce("strict", record) for record in (later, plain)] == [KafkaError.NOT_ENOUGH_REPLICAS, 0]
+    finally:
+        follower.thaw()
 
 
 def test_the_ack_of_a_resend_names_the_original(cluster: Cluster, name: str) -> None:

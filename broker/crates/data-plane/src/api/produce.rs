@@ -1,7 +1,7 @@
 //! Produce (key 0): versions 3 to 13. Versions 0 to 2 are listed and refused (KAFKA-18659).
 //!
 //! - Each partition gets one batch of format v2, which is checked as in Kafka and appended before the handler returns. With acks -1 the
-//!   response waits for the commit. With acks 0 there is no response, and an error closes the connection, as in Kafka.
+//!   response waits for the commit, and so it does with acks 1 for a batch that holds, replaces or cancels. With acks 0 there is no response, and an error closes the connection, as in Kafka.
 //! - A record with a deliver-at header is held. The response has the batch's base offset, and the record's offset is its schedule id (see
 //!   [`partition::held`]).
 //! - v8 adds errors of single records (KIP-467). v10 adds hints at new leaders (KIP-951), which a single node does not need. v13 has topic
@@ -57,6 +57,7 @@ use super::{
 use crate::{Broker, auth::Caller};
 
 const ACKS_ALL: i16 = -1;
+const ACKS_LEADER: i16 = 1;
 /// The first version whose client knows that its transaction is to be aborted, and the first that leaves it to the broker what
 /// takes part.
 const ABORTABLE: i16 = 11;

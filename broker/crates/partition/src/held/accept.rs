@@ -109,6 +109,11 @@ impl Accepted {
         }
     }
 
+    /// Returns whether the batch may hold, replace or cancel a record.
+    pub(crate) fn concerns_held(&self) -> bool {
+        self.held() > 0 || !self.cancels.is_empty() || !self.keys.is_empty()
+    }
+
     /// Returns the due time of each record to hold, by its offset delta.
     pub(crate) fn due_times(&self) -> HashMap<i32, DueTime> {
         self.holds()

@@ -162,6 +162,7 @@ impl ProducedBatch<'_> {
             unit,
             records: 0,
             held: 0,
+            concerns_held: false,
             timers_changed: None,
             duplicates,
             report: BatchReport {

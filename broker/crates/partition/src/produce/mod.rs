@@ -46,6 +46,8 @@ pub struct ProducedBatch<'a> {
     pub guard: Option<Guard>,
     /// Whether the producer waits for all replicas.
     pub acks_all: bool,
+    /// Whether a batch that holds, replaces or cancels is refused, because too few replicas are in sync to commit it.
+    pub lacks_replicas: bool,
     /// The time of the append.
     pub now: TimestampMs,
     /// Ends the wait for a transaction, because the producer has left.
@@ -61,6 +63,8 @@ pub struct AppendedBatch {
     pub records: i32,
     /// The number of held records.
     pub held: u64,
+    /// Whether the batch holds, replaces or cancels. Its ack then waits for the commit, also with `acks=1`.
+    pub concerns_held: bool,
     /// When the fire loop must look at the timers; `None` if they have not changed.
     pub timers_changed: Option<Urgency>,
     /// The number of duplicates that were left out.
@@ -82,6 +86,8 @@ pub enum ProduceError {
     Undecided,
     /// A batch that cancels or replaces held records has waited in vain for a transaction.
     UndecidedCommands,
+    /// See [`ProducedBatch::lacks_replicas`].
+    TooFewReplicas,
     /// No more message ids can be kept in memory.
     TooManyIds,
     /// [`ProducedBatch::admits`] has not admitted the batch with this report.
@@ -101,10 +107,6 @@ impl From<Refusal> for ProduceError {
 }
 
 /// The result of one attempt to append.
-#[expect(
-    clippy::large_enum_variant,
-    reason = "nearly each attempt appends, and a box would cost each an allocation"
-)]
 enum Attempt {
     Appended(AppendedBatch),
     /// The batch exceeds a limit of the topic or the disk's reserve, or is not admitted.
@@ -247,6 +249,10 @@ impl ProducedBatch<'_> {
         count: i32,
         once: Option<&Once<'_>>,
     ) -> Result<Attempt, ProduceError> {
+        let concerns_held = accepted.concerns_held();
+        if concerns_held && self.lacks_replicas {
+            return Err(ProduceError::TooFewReplicas);
+        }
         if let Some(error) = self.lacks_space(&accepted)?
             && !self.partition.log().has(accepted.original())
         {
@@ -270,6 +276,7 @@ impl ProducedBatch<'_> {
                 unit,
                 records: count - i32::try_from(duplicates).unwrap_or(count),
                 held,
+                concerns_held,
                 timers_changed: changes_timers.then_some(urgency),
                 duplicates,
                 report,

@@ -37,7 +37,7 @@ use super::{
         error_code::{self, Kafka},
         lookup,
     },
-    ACKS_ALL, Outcome, OwnBatch, SYNC_TIMEOUT,
+    ACKS_ALL, ACKS_LEADER, Outcome, OwnBatch, SYNC_TIMEOUT,
 };
 use crate::{
     Broker,
@@ -144,11 +144,7 @@ pub(super) async fn append(
         return Outcome::error(index, Kafka::NotLeaderOrFollower);
     }
     let config = partition.config();
-    let replicas = usize::try_from(index)
-        .ok()
-        .and_then(|i| topic.partitions.get(i));
-    let is_short = replicas.is_some_and(|r| lacks_replicas(broker, topic, r));
-    if acks == ACKS_ALL && (is_short || !partition.has_enough_replicas()) {
+    if acks == ACKS_ALL && lacks_replicas(broker, topic, &partition) {
         expect_retry();
         return Outcome::error(index, Kafka::NotEnoughReplicas);
     }
@@ -181,8 +177,9 @@ pub(super) async fn append(
             if request.is_own_writer && is_new {
                 (answer.unknown_tagged_fields).insert(effect::TAG, effects(&appended));
             }
-            // The response to a retry or a duplicate waits until the original is committed, whatever the acks are.
-            let waits = acks == ACKS_ALL || !is_new || appended.duplicates > 0;
+            // With `acks=1`, too, the response waits for the commit of a timer or a cancel, and for that of the original of a retry or a duplicate.
+            let waits =
+                acks == ACKS_ALL || appended.concerns_held || !is_new || appended.duplicates > 0;
             let waits = waits && !partition.may_answer(&unit);
             let wait = waits.then_some((partition, unit));
             Outcome { answer, wait }
@@ -246,6 +243,7 @@ async fn append_records(
             admits: &|report| admission.admits(report, partitions),
             guard,
             acks_all: request.acks == ACKS_ALL,
+            lacks_replicas: request.acks == ACKS_LEADER && lacks_replicas(broker, topic, partition),
             now: time.latest,
             hung_up: request.hung_up,
         };
@@ -328,6 +326,7 @@ fn is_temporary(error: &ProduceError) -> bool {
         ProduceError::Undecided
         | ProduceError::UndecidedCommands
         | ProduceError::TooManyIds
+        | ProduceError::TooFewReplicas
         | ProduceError::NotAdmitted(_) => true,
     }
 }
@@ -367,7 +366,9 @@ fn refused_by(partition: &Partition, index: i32, error: ProduceError) -> Outcome
             outcome
         }
         ProduceError::TooManyIds => Outcome::error(index, Kafka::KafkaStorageError),
-        ProduceError::NotAdmitted(_) => Outcome::error(index, Kafka::NotEnoughReplicas),
+        ProduceError::TooFewReplicas | ProduceError::NotAdmitted(_) => {
+            Outcome::error(index, Kafka::NotEnoughReplicas)
+        }
     }
 }
 
@@ -419,8 +420,14 @@ fn rules(
 }
 
 /// Returns whether too few replicas are in sync. A partition cannot need more than it has (KIP-966).
-fn lacks_replicas(broker: &Broker, topic: &Topic, partition: &PartitionState) -> bool {
-    let in_sync = partition.isr.len();
-    in_sync < partition.replicas.len()
-        && in_sync < broker.metadata.image().rules(topic, partition).min_isr()
+fn lacks_replicas(broker: &Broker, topic: &Topic, partition: &Partition) -> bool {
+    let is_short = |state: &PartitionState| {
+        let in_sync = state.isr.len();
+        in_sync < state.replicas.len()
+            && in_sync < broker.metadata.image().rules(topic, state).min_isr()
+    };
+    let state = topic
+        .partitions
+        .get(partition.key.index.unsigned_abs() as usize);
+    state.is_some_and(is_short) || !partition.has_enough_replicas()
 }

@@ -65,6 +65,8 @@ class Fleet(NamedTimers):
     # By default, librdkafka is not idempotent. A resent hold replaces its original only while that is held.
     DELAYS_MS = (5_000, 8_000, HOUR_MS)
     PAUSE_S = 0.2
+    # Nodes of release 0.4.0 append deliveries ahead of their time.
+    MARGIN_S = 1
 
     def start(self) -> None:
         self.start_model([Producer({"bootstrap.servers": self.bootstrap, **QUIET}) for _ in range(3)])

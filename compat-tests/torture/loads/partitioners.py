@@ -60,6 +60,7 @@ class NamedTimers(Load):
     PARTITIONS = 3
     DELAYS_MS: Sequence[int] = (-500, 300, 1_500, 3_000, 3_000, HOUR_MS)
     PAUSE_S = 0.06
+    MARGIN_S = 0
 
     def start_model(self, producers: Sequence[Producer]) -> None:
         """Creates the topic with default settings, and starts a thread for each producer."""
@@ -121,7 +122,7 @@ class NamedTimers(Load):
         command = self.command(p, name.record_key, {KEY: name.schedule_key, "chronos-deliver-at": str(due_ms)})
         if command.acked_at:
             self.end_timer(name, command, "replaced")
-            self.timers[command.value] = self.by_name[name] = Timer(due_ms, command.partition, [command])
+            self.timers[command.value] = self.by_name[name] = Timer(due_ms, command.partition, [command], margin_s=self.MARGIN_S)
 
     def cancel(self, p: Producer, name: Name) -> None:
         """Cancels a name, which may have no timer."""

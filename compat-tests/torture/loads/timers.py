@@ -46,6 +46,8 @@ class Timer:
     endings: list[Sent] = field(default_factory=list)
     # Whether its transaction may have been aborted.
     is_doubtful: bool = False
+    # How long before the due time a cancel may already come too late.
+    margin_s: float = 0
 
     def schedule_ids(self) -> list[int]:
         """Returns the offsets in the acks of the record and its resends."""
@@ -53,7 +55,7 @@ class Timer:
 
     def deliveries(self) -> set[int]:
         """Returns how often the record may arrive."""
-        if any(ending.acked_at and ending.acked_at < self.due_ms / 1000 for ending in self.endings):
+        if any(ending.acked_at and ending.acked_at < self.due_ms / 1000 - self.margin_s for ending in self.endings):
             return {0}
         return {0, 1} if self.endings or self.is_doubtful else {1}
 

@@ -260,8 +260,7 @@ impl Partition {
         if !self.log.sync() {
             return Err(CopyError::NotCommitted);
         }
-        // The copies are durable. But they are not committed while FIRE frames before them are not visible yet, since those were appended
-        // before their records are due.
+        // The copies are synced here, but the other replicas may still lack them.
         if let Some(end) = self.uncommitted_copy()? {
             block_on(
                 COMMITTED_WITHIN.max(self.log.replica_timeout()),

@@ -6,9 +6,6 @@ use common::units::{DueTime, TimestampMs};
 use metadata::AwaitedInbox;
 use parking_lot::Mutex;
 
-/// A job that works delays a delivery by less than this.
-const USUAL_WAIT_MS: i64 = 250;
-
 /// The inboxes for which the deliveries of a partition wait.
 #[derive(Debug, Default)]
 pub struct InboxWait(Mutex<State>);
@@ -82,16 +79,6 @@ impl InboxWait {
         self.0.lock().read_up_to()
     }
 
-    /// Returns how long after its deadline a record is still delivered. Otherwise a job that works would make records expire whose deadlines
-    /// are close to their due times, such as the last ones of a spread. A longer wait is an outage, for which deadlines exist.
-    pub(crate) fn deadline_grace_ms(&self) -> i64 {
-        if self.0.lock().inboxes.is_empty() {
-            0
-        } else {
-            USUAL_WAIT_MS
-        }
-    }
-
     /// Returns whether the fire loop may fire its next record. If not, [`Self::note_read`] says when it may.
     pub(crate) fn may_fire(&self, due: DueTime) -> bool {
         let mut state = self.0.lock();
@@ -120,6 +107,7 @@ mod tests {
     use scheduler::TimerKey;
 
     use super::*;
+    use crate::firing::fire::ON_TIME_MS;
     use crate::testing::{T0, World};
 
     fn awaited(world: &World, job: &str) -> AwaitedInbox {
@@ -166,7 +154,7 @@ mod tests {
         let mut world = World::new();
         assert!(world.partition.set_awaited_inboxes(&[awaited(&world, "a")]));
         // The job reports at T0 + 1,000.
-        for deadline in [999 - USUAL_WAIT_MS, 1_000 - USUAL_WAIT_MS] {
+        for deadline in [999 - ON_TIME_MS, 1_000 - ON_TIME_MS] {
             let headers = ["chronos-deliver-at", "chronos-deliver-by"]
                 .map(|name| (name, (T0 + deadline).to_string()));
             world.produce(&[(headers.to_vec(), "v")]).unwrap();

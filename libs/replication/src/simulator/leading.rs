@@ -44,7 +44,7 @@ pub(super) struct Leading {
     waiting: BTreeMap<NodeId, OpenFetch>,
     /// The high watermark that each follower was told.
     sent_watermark: BTreeMap<NodeId, Offset>,
-    /// Frames that were appended ahead of their due time.
+    /// Frames that were appended ahead of their due time, as release 0.4.0 does.
     withheld: VecDeque<(Offset, Millis)>,
     confirm: u64,
     proposed_at: Millis,

@@ -240,7 +240,7 @@ impl Log {
         if let Some(end) = writer.progress.commit() {
             self.commit(writer, end);
         } else if writer.progress.is_limited() {
-            // Some requests wait until a unit is synced, even if readers do not get it yet.
+            // Replication needs the synced end, even if nothing is committed yet.
             self.publish(writer);
         }
     }

@@ -3,8 +3,7 @@
 //! The index has one entry per 4 KiB. From there a reader has to read one header after another, each with a `pread`. Consumers at the log's end
 //! would do so for each small batch.
 
-/// More batches than a consumer at the log's end is behind: records are fired a tenth of a second before they are visible, with a batch for each
-/// millisecond.
+/// More batches than a consumer at the log's end is behind.
 const KEPT: usize = 128;
 
 /// A ring buffer with the starts of the last units.

@@ -332,7 +332,7 @@ impl LedPartition {
     }
 }
 
-/// Returns the first frame above the high watermark that delivers held records. The last leader may have written it before they were due.
+/// Returns the first frame above the high watermark that delivers held records. A leader of release 0.4.0 may have written it before they were due.
 fn first_uncommitted_fire(partition: &Partition) -> Option<Offset> {
     let from = partition.offsets().high_watermark;
     let mut first = None;

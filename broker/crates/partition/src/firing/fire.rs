@@ -25,6 +25,9 @@ use crate::held::{
     own_unit::OwnUnit,
 };
 
+/// A record that fires within this time after its due time counts as fired at its due time, for its deadline. Otherwise the wait for a commit or for an
+/// inbox would drop records whose deadlines are close to their due times, such as the last ones of a spread.
+pub(crate) const ON_TIME_MS: i64 = 250;
 /// If a record fires later than this after its due time, its timestamp is the time of the append. With the due time as its timestamp,
 /// retention might delete it before anyone reads it.
 const LATE_MS: i64 = 1_000;
@@ -91,8 +94,6 @@ pub struct FireRules<'a> {
     pub now: TimestampMs,
     /// The time up to which the inboxes of the partition are read.
     pub inbox_read_up_to: DueTime,
-    /// How long after its deadline a record is still delivered.
-    pub deadline_grace_ms: i64,
     /// Whether the topic uses append times as timestamps.
     pub log_append_time: bool,
     /// The codec of `compression.type`. `None` for `producer`, since the producer's codec is not known any more.
@@ -154,7 +155,6 @@ impl Fire {
         if has_conditions {
             let due = entry.key.due.0;
             let now = rules.now.0;
-            let expires_before = (now - rules.deadline_grace_ms).max(due);
             let parsed = ChronosHeaders::read(&record, &[]).map_err(damaged)?;
             let recurring = parsed.recurring(rules.zones, due);
             let recurring = recurring.map_err(|why| HoldError::Rule(why.to_string()))?;
@@ -185,7 +185,8 @@ impl Fire {
                 self.searches += step.missed.min(COUNTED_MAX);
                 is_delivered = step.delivered.is_some();
             } else if let Ok(Some(deadline)) = parsed.deadline() {
-                is_delivered = deadline >= expires_before;
+                let is_on_time = now - due <= ON_TIME_MS;
+                is_delivered = deadline >= if is_on_time { due } else { now };
                 if is_delivered {
                     body.add_number(DEADLINE, deadline);
                 } else {

@@ -98,7 +98,6 @@ impl FireLoop {
             max_records: turn.tokens,
             now,
             inbox_read_up_to: partition.inbox_wait().deliverable_up_to(),
-            deadline_grace_ms: partition.inbox_wait().deadline_grace_ms(),
             log_append_time: config.log_append_time,
             codec: config.codec,
         };

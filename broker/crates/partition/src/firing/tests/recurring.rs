@@ -329,16 +329,17 @@ async fn a_record_is_dropped_after_its_deadline() {
     };
     let ids = [
         send(&world, by(-9, -1), "arrives late"),
-        send(&world, by(10, 49), "late"),
+        send(&world, by(10, 499), "late"),
         send(&world, by(0, -2).split_off(1), "has no delay"),
     ];
-    send(&world, by(10, 50), "in time");
-    world.tick(T0 + 50);
+    send(&world, by(10, 500), "in time");
+    send(&world, by(250, 250), "on time");
+    world.tick(T0 + 500);
     let mut world = world.restarted(T0 + 10);
     world.tick(T0 + 10);
     assert_eq!(
         (delivered(&world), world.pending()),
-        (vec!["10 in time".into()], 0)
+        (vec!["10 in time".into(), "250 on time".into()], 0)
     );
     for id in ids {
         assert!(matches!(
@@ -387,8 +388,8 @@ async fn expired_records_do_not_delay_others_under_a_limit() {
     );
     world.produce(&vec![(expiring, "v"); 3_000]).unwrap();
     let first = world.hold_many(&[T0 + 2; 2]);
-    world.tick(T0 + 10);
-    world.tick(T0 + 1_010);
+    world.tick(T0 + 300);
+    world.tick(T0 + 1_300);
     assert_eq!((world.fired_ids(), world.pending()), (vec![first], 1));
 }
 

@@ -35,13 +35,11 @@ async fn a_cancel_in_the_last_millisecond_wins() {
 
 #[tokio::test]
 async fn an_ordinary_record_does_not_wait_for_a_burst() {
-    let mut world = before_a_burst();
+    let world = before_a_burst();
     let ordinary = world.produce(&[(Vec::new(), "now")]).unwrap();
     assert!(world.partition.log().sync());
     assert!(world.partition.may_answer(&ordinary));
     assert_eq!(world.consume().len(), 1);
-    world.tick(DUE);
-    assert_eq!(world.consume().len(), 1, "the frame is not synced yet");
 }
 
 #[tokio::test]

@@ -23,7 +23,7 @@ from harness.environment import COMPAT_TESTS, chronosctl
 from harness.node import Node, node_command
 from harness.probes import health
 from harness.waiting import WAIT_S, wait_until
-from held_records.test_copies import AFTER, ID, KEY, LATER, copy, held, run, send
+from held_records.test_copies import AFTER, ID, KEY, LATER, cancel_as_program, copy, held, run, send
 from share_groups import stored_queue
 from share_groups.test_single_node import as_cluster
 
@@ -161,10 +161,11 @@ def test_cancelled_records_that_retention_has_removed_return_from_a_restore(scra
         send(node, "t", {"in neither": LATER})
         send(node, "t", {str(number) * 600_000: {} for number in range(3)})
         send(node, "t", {"recent": LATER})
-        run(node, "cancel", "t", "0")
+        cancel_as_program(node, "t", "", 0)
         run(node, "reschedule", "t", "1", "+9d")
         before = [row for row in held(node, "t") if row[0] not in ("changed", "in neither")]
-        request = ("--request", run(node, "cancel", "t", "--all").split()[-1])
+        request: tuple[str, ...] = ("--request", "all")
+        cancel_as_program(node, "t", "all", *(row["schedule_id"] for row in node.rows("schedule", "list", "-t", "t")))
         send(node, "t", {"newer": {KEY: "c"}})
         ctl(node, "topic", "alter", "t", "-c", "retention.bytes=500000")
         wait_until("the records are removed", lambda: not is_stored(node, "t", b"moved"), WAIT_S)

@@ -37,6 +37,7 @@ from torture.loads.partitioners import HOUR_MS, LEARNED, NamedTimers
 from torture.loads.schedules import Schedules
 from torture.loads.share_groups import ShareGroups
 from torture.loads.timers import CANCEL, KEY
+from torture.loads.transactional_timers import TransactionalTimers
 from torture.world import World
 
 # A snapshot is made every 500 entries, and the last 100 entries before it are kept.
@@ -89,6 +90,12 @@ class Fleet(NamedTimers):
             assert not java.flush(CHANGE_S), f"the cancel of {key} is not answered"
         expected = [None if message.partition() == crc(message.key()) % self.PARTITIONS else KafkaError.INVALID_RECORD for _, message in answers]
         assert any(expected) and [error and error.code() for error, _ in answers] == expected, f"Java's partitioner gets {[error for error, _ in answers]}"
+
+
+class OvertakenCommands(TransactionalTimers):
+    """Nodes of release 0.4.0 must read the units in which a command outside transactions overtakes undecided ones."""
+
+    name, MARGIN_S = "overtaken-commands", Fleet.MARGIN_S
 
 
 class Upgrade:
@@ -287,7 +294,7 @@ def upgrade(cluster: Cluster, old: str, resources: contextlib.ExitStack) -> list
     run = Run(cluster, Records(cluster.bootstrap, rng), rng, 1)
     world = World(cluster, rng, resources)
     upgrading = Upgrade(run, old, fleet := Fleet(world))
-    loads = [*(load(world) for load in (ShareGroups, KeptSchedules, ForwardJob)), fleet]
+    loads = [*(load(world) for load in (ShareGroups, KeptSchedules, ForwardJob, OvertakenCommands)), fleet]
     parts = [PARTS["groups"], FlushedTransactions, PARTS["copier"], *(lambda *_, load=load: load for load in loads)]
     wrong = run_parts(run, lambda _: upgrading.steps(), parts) or upgrading.acks.lost()
     if not wrong:

@@ -128,15 +128,16 @@ def test_commands_report_what_has_happened(node: Node) -> None:
 
 
 def test_an_overdue_record_does_not_overtake_one_with_its_time(node: Node) -> None:
-    create_topic(node.kafka, "t", config={"chronos.schedule.max.deliveries.per.second": "0"})
-    due_ms = now_ms() + 1500
-    assert ctl(node, "produce", "t", "-v", "first", "--deliver-at", due_ms)[0]["effect"] == "held"
+    create_topic(node.kafka, "t", config={"chronos.schedule.max.deliveries.per.second": "1"})
+    due_ms, burst = now_ms() + 1500, [str(number) for number in range(100)]
+    offsets(node.kafka, "t", *((value, {AT: str(due_ms)}) for value in burst))
     wait_until("the time has passed", lambda: now_ms() > due_ms, WAIT_S)
-    offsets(node.kafka, "t", ("second", {AT: str(due_ms)}), ("other", {AT: str(due_ms - 1)}))
+    offsets(node.kafka, "t", ("behind", {AT: str(due_ms)}), ("other", {AT: str(due_ms - 1)}))
     ctl(node, "topic", "alter", "t", "-c", "chronos.schedule.max.pending.records=2")
     assert ctl(node, "produce", "t", "-v", "over the limit", "--deliver-at", due_ms)[0]["effect"] == "delivered"
     ctl(node, "topic", "alter", "t", "-c", "chronos.schedule.max.deliveries.per.second=1000")
-    wait_until("all arrive in order", lambda: values(node, "t") == ["other", "over the limit", "first", "second"], WAIT_S, 0.2)
+    arrived = wait_until("all arrive", lambda: len(found := values(node, "t")) == 103 and found, WAIT_S, 0.2)
+    assert [value for value in arrived if value not in ("other", "over the limit")] == [*burst, "behind"] and arrived[-2] == burst[-1]
 
 
 def test_an_id_of_the_source_of_a_copy_cancels_nothing(node: Node, scratch: Path) -> None:

@@ -34,6 +34,13 @@ def run(node: Node, command: str, topic: str, *options: str) -> str:
     return done.stderr
 
 
+def cancel_as_program(node: Node, topic: str, request_id: str, *ids: int) -> None:
+    """Cancels records of partition 0. Unlike after the cancel of an operator, retention does not keep them."""
+    request = {"topic": topic, "schedule_ids": ids, "request_id": request_id}
+    done = node.ctl("rpc", "ScheduleService/CancelScheduledMessages", json.dumps(request))
+    assert not done.returncode, done.stderr
+
+
 def copy(node: Node, topic: str, *options: str, fails: str = "") -> dict[str, int]:
     """Returns the counts that are not zero."""
     done = node.ctl("schedule", "copy", "-t", topic, *options, "-o", "json")
@@ -42,7 +49,8 @@ def copy(node: Node, topic: str, *options: str, fails: str = "") -> dict[str, in
 
 
 def held(node: Node, topic: str) -> list[tuple[str, int]]:
-    return sorted((row["value"], row["due_ms"]) for row in node.rows("schedule", "list", "-t", topic, "-n", "10000"))
+    """Returns the value and the due time of each held record; 0 for a paused schedule."""
+    return sorted((row["value"], row.get("due_ms", 0)) for row in node.rows("schedule", "list", "-t", topic, "-n", "10000"))
 
 
 def test_a_request_is_undone_once_through_any_node_and_leader(cluster: Cluster, name: str) -> None:
@@ -130,7 +138,7 @@ def test_a_record_returns_until_retention_has_removed_its_last_hold(node: Node, 
     create_topic(node.kafka, name, 1, {"segment.bytes": "1048576"})
     send(node, name, {"removed": LATER, "moved": LATER})
     send(node, name, {str(number) * 600_000: {} for number in range(3)})
-    run(node, "cancel", name, "0")
+    cancel_as_program(node, name, "", 0)
     assert not node.ctl("topic", "alter", name, "-c", "retention.bytes=500000").returncode
     wait_until("the first segment is removed", lambda: not list(node.partition_dir(name).glob("segments/*000000.log")), WAIT_S)
     run(node, "cancel", name, "1")
@@ -142,7 +150,7 @@ def test_a_record_returns_until_retention_has_removed_its_last_hold(node: Node, 
 def test_an_undo_says_that_retention_has_removed_its_cancels(node: Node, name: str) -> None:
     create_topic(node.kafka, name, 1, {"segment.bytes": "1048576", "retention.bytes": "500000"})
     send(node, name, {"removed": LATER})
-    request = run(node, "cancel", name, "--all").split()[-1]
+    cancel_as_program(node, name, request := "mine", 0)
     send(node, name, {str(number) * 600_000: {} for number in range(3)})
     wait_until("the first segment is removed", lambda: not list(node.partition_dir(name).glob("segments/*000000.log")), WAIT_S)
     assert not copy(node, name, "--request", request, fails="retention has removed a part")
@@ -210,5 +218,5 @@ def test_dropping_overdue_occurrences_neither_resumes_nor_ends_a_schedule(node: 
     run(node, "cancel", name, "--all", "--recurring")
     wait_until("the end has passed", lambda: now_ms() > end, WAIT_S)
     assert copy(node, name, *RECENT, "--overdue", "drop") == {"copied": 1, "overdue": 1}
-    assert held(node, name) == [("paused", paused["due_ms"])]
+    assert held(node, name) == [("paused", 0)]
     assert copy(node, name, *RECENT, "--overdue", "deliver") == {"copied": 1, "duplicate": 1}

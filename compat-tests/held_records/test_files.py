@@ -52,6 +52,10 @@ def test_an_export_is_imported_whole_into_another_number_of_partitions(cluster: 
     rows(cluster, "schedule", "reschedule", "-t", name, "-s", "moved", "+2h")
     exported = rows(cluster, "schedule", "export", "-t", name)
     assert [(line.get("schedule_key"), line.get("delivered")) for line in exported] == [("ended", 1), (None, None), ("moved", None), ("paused", 1), (None, None)]
+    assert "due" not in exported[3] and rows(cluster, "schedule", "export", "-t", name, "--paused") == [exported[3]]
+    by_time = cluster.nodes[0].ctl("schedule", "export", "-t", name, "--after", "+1d")
+    assert "they have no due time: 1" in by_time.stderr and '"paused"' not in by_time.stdout
+    assert [row.get("due_ms") for row in held(cluster, name) if row["due"] == "paused"] == [None]
     file = write(scratch / "export.jsonl", *exported)
     assert "this very topic" in refusal(cluster, "schedule", "import", "-t", name, "-f", file)
     assert rows(cluster, "schedule", "import", "-t", copy, "-f", file)[0]["copied"] == 5

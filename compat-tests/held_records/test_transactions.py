@@ -3,21 +3,25 @@
 from __future__ import annotations
 
 import shutil
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
 from confluent_kafka import KafkaException, Producer
-from confluent_kafka.admin import NewTopic
 
 from harness.clients import ANY_PARTITIONER, create_topic, producer
 from harness.cluster import Cluster
 from harness.commands import records, refusal, rows
 from harness.fixtures import node_of_fixture
 from harness.node import Node
-from harness.waiting import WAIT_S, wait_until
+from harness.probes import ask
+from harness.waiting import WAIT_S, now_ms, wait_until
+from harness.wire.batch import Record, batch
 
 from .test_cancels import CANCEL, offsets
-from .test_copied_headers import AFTER, KEY, fail_over, held
+from .test_copied_headers import AFTER, ID, KEY, fail_over, held
+
+PER_SECOND = "chronos.schedule.max.deliveries.per.second"
 
 
 def transactional(bootstrap: str, name: str) -> Producer:
@@ -27,11 +31,11 @@ def transactional(bootstrap: str, name: str) -> Producer:
     return client
 
 
-def begin(client: Producer, topic: str, *batch: tuple[str, dict[str, str]]) -> list[int]:
+def begin(client: Producer, topic: str, *commands: tuple[str, dict[str, str]]) -> list[int]:
     """Begins a transaction with these values and headers. Returns the offsets of their acks."""
     acked: list[int] = []
     client.begin_transaction()
-    for value, headers in batch:
+    for value, headers in commands:
         client.produce(topic, value, partition=0, headers=headers, on_delivery=lambda error, message: acked.append(error or message.offset()))
         assert not client.flush(WAIT_S)
     return acked
@@ -68,75 +72,73 @@ def test_commands_act_at_the_commit_on_the_next_leader_and_an_abort_leaves_no_tr
     assert values(cluster, name) == ["schedule"] and not records(cluster, name)
 
 
-def test_an_open_transaction_delays_only_its_own_keys(cluster: Cluster, name: str) -> None:
+def test_a_cancel_outside_a_transaction_does_not_wait_and_wins_on_the_next_leader(cluster: Cluster, name: str) -> None:
     create_topic(cluster.bootstrap, name)
+    keys = ("by header", "by command", "replaced", "kept")
+    offsets(cluster.bootstrap, name, *(("old", {KEY: key, AFTER: "1h"}) for key in keys))
     client = transactional(cluster.bootstrap, name)
-    (named,) = offsets(cluster.bootstrap, name, ("named", {KEY: "k", AFTER: "1h"}))
-    begin(client, name, ("replacing", {KEY: "k", AFTER: "1h"}))
-    assert "an open transaction of producer" in cluster.nodes[0].ctl("schedule", "fire", "-t", name, str(named)).stderr
-    later = producer(cluster.bootstrap)
-    later.produce(name, "", headers={KEY: "k", CANCEL: "key"})
-    offsets(cluster.bootstrap, name, ("other", {KEY: "other", AFTER: "300ms"}))
+    begin(client, name, *((f"{key} in the transaction", {KEY: key, AFTER: "1h"}) for key in keys))
+    offsets(cluster.bootstrap, name, ("", {KEY: "by header", CANCEL: "key"}), ("outside", {KEY: "replaced", AFTER: "1h"}), ("other", {KEY: "other", AFTER: "300ms"}))
+    rows(cluster, "schedule", "cancel", "-t", name, "-s", "by command")
     # This consumer has `read_committed`.
-    (delivered,) = wait_until("a record is delivered", lambda: records(cluster, name), WAIT_S)
-    assert delivered.value() == b"other" and later.flush(0) == 1
+    assert [record.value() for record in wait_until("a record is delivered", lambda: records(cluster, name), WAIT_S)] == [b"other"]
+    fail_over(cluster, name)
     client.commit_transaction(WAIT_S)
-    assert not later.flush(WAIT_S)
-    assert not held(cluster, name) and len(records(cluster, name)) == 1
+    assert values(cluster, name) == ["kept in the transaction", "outside"]
 
 
-@pytest.mark.cluster(["cluster.session.timeout.ms=20000"])
-def test_a_command_that_waits_for_a_transaction_doubles_no_record_of_another_partition(cluster: Cluster, name: str) -> None:
-    first, second, frozen = cluster.nodes
+def test_a_reschedule_waits_for_the_transaction_and_moves_its_record(cluster: Cluster, name: str) -> None:
+    create_topic(cluster.bootstrap, name)
+    offsets(cluster.bootstrap, name, ("old", {KEY: "k", AFTER: "1h"}))
     client = transactional(cluster.bootstrap, name)
-    cluster.admin.create_topics([NewTopic(name, 2, replica_assignment=[[first.number, frozen.number], [second.number, frozen.number]], config=ANY_PARTITIONER)])[name].result(WAIT_S)
-    later = producer(cluster.bootstrap, **{"request.timeout.ms": 200, "socket.timeout.ms": 1000, "batch.num.messages": 1})
-    for partition in range(2):
-        later.produce(name, "known", partition=partition)
-    assert not later.flush(WAIT_S)
-    begin(client, name, ("held", {KEY: "k", AFTER: "1h"}))
-    frozen.freeze()
-    try:
-        later.produce(name, "appended and not acked", partition=1)
-        later.produce(name, "", partition=0, headers={KEY: "k", CANCEL: "key"})
-        later.produce(name, "behind the cancel", partition=0)
-        assert later.flush(2.5) == 3
-    finally:
-        frozen.thaw()
-    client.commit_transaction(WAIT_S)
-    assert not later.flush(WAIT_S)
-    assert sorted(record.value() for record in records(cluster, name, 2)) == [b"appended and not acked", b"behind the cancel", b"known", b"known"]
+    begin(client, name, ("new", {KEY: "k", AFTER: "1h"}))
+    with ThreadPoolExecutor() as pool:
+        fired = pool.submit(rows, cluster, "schedule", "fire", "-t", name, "-s", "k")
+        with pytest.raises(TimeoutError):
+            fired.result(1)
+        client.commit_transaction(WAIT_S)
+        fired.result(WAIT_S)
+    assert [record.value() for record in wait_until("the record is delivered", lambda: records(cluster, name), WAIT_S)] == [b"new"]
 
 
-def test_waiting_commands_keep_their_order_and_end_with_their_connection(cluster: Cluster, name: str) -> None:
-    """The first producer has no sequences, and a short timeout. The second one gives up, and leaves."""
+def test_a_request_without_sequences_that_waits_in_vain_appends_nothing(node: Node) -> None:
+    create_topic(node.kafka, "t", 2, ANY_PARTITIONER)
+    client = transactional(node.kafka, "t")
+    begin(client, "t", ("aborted", {ID: "x"}))
+    partitions = [{"Index": 1, "Records": batch([Record(None, b"plain")], timestamp=now_ms())}, {"Index": 0, "Records": batch([Record(None, b"waits", ((ID.encode(), b"x"),))], timestamp=now_ms())}]
+    body = {"TransactionalId": None, "Acks": -1, "TimeoutMs": 200, "TopicData": [{"Name": "t", "PartitionData": partitions}]}
+    assert ask(node, "Produce", 7, body) is None
+    assert "has waited in vain for a transaction" in node.log()
+    client.abort_transaction(WAIT_S)
+    assert ask(node, "Produce", 7, {**body, "TimeoutMs": 30_000})
+    assert sorted(row["value"] for row in node.rows("consume", "t") if row["value"] != "aborted") == ["plain", "waits"]
+
+
+def test_a_waiting_batch_and_those_behind_it_end_with_their_connection(cluster: Cluster, name: str) -> None:
     create_topic(cluster.bootstrap, name)
     client = transactional(cluster.bootstrap, name)
-    begin(client, name, ("of the transaction", {KEY: "k", AFTER: "1h"}))
-    settings = {"enable.idempotence": False, "request.timeout.ms": 100, "batch.num.messages": 1}
-    staying, leaving = producer(cluster.bootstrap, **settings), producer(cluster.bootstrap, **settings, **{"message.timeout.ms": 1000})
-    staying.produce(name, "cancelled", headers={KEY: "k", AFTER: "1h"})
-    staying.produce(name, "", headers={KEY: "k", CANCEL: "key"})
-    staying.produce(name, "behind the cancel")
-    for key in "k", "other":
-        leaving.produce(name, "", headers={KEY: key, CANCEL: "key"})
+    begin(client, name, ("aborted", {ID: "x", AFTER: "1h"}))
+    leaving = producer(cluster.bootstrap, **{"enable.idempotence": False, "batch.num.messages": 1, "message.timeout.ms": 1000})
+    leaving.produce(name, "waits", headers={ID: "x", AFTER: "1h"})
+    leaving.produce(name, "", headers={KEY: "k", CANCEL: "key"})
     leaving.produce(name, "larger than the buffer of a socket" * 25_000)
     assert not leaving.flush(WAIT_S)
     del leaving
     wait_until("the node notices", lambda: "the client has left" in cluster.leader(name).log(), WAIT_S)
-    offsets(cluster.bootstrap, name, ("newer", {KEY: "other", AFTER: "1h"}))
-    assert len(staying) == 3 and not records(cluster, name)
-    client.commit_transaction(WAIT_S)
-    assert not staying.flush(WAIT_S)
-    assert values(cluster, name) == ["newer"]
+    offsets(cluster.bootstrap, name, ("newer", {KEY: "k", AFTER: "1h"}))
+    client.abort_transaction(WAIT_S)
+    assert values(cluster, name) == ["newer"] and not records(cluster, name)
 
 
 def test_an_operator_ends_a_transaction_and_its_record_is_delivered(cluster: Cluster, name: str) -> None:
-    create_topic(cluster.bootstrap, name)
-    offsets(cluster.bootstrap, name, ("named", {KEY: "k", AFTER: "1h"}))
+    create_topic(cluster.bootstrap, name, config={PER_SECOND: "0"})
+    offsets(cluster.bootstrap, name, ("named", {KEY: "k", AFTER: "0"}))
     client = transactional(cluster.bootstrap, name)
-    begin(client, name, ("", {KEY: "k", CANCEL: "key"}))
-    rows(cluster, "schedule", "fire", "-t", name, "-s", "k")
+    begin(client, name, ("", {KEY: "k", CANCEL: "key"}), ("overdue", {AFTER: "0"}))
+    rows(cluster, "topic", "alter", name, "--reset", PER_SECOND)
+    assert "an open transaction of producer" in cluster.nodes[0].ctl("schedule", "get", "-t", name, "-s", "k").stderr
+    # The topic was paused, so both overdue records are held.
+    assert not cluster.nodes[0].rows("consume", name)
     assert rows(cluster, "txn", "terminate", name)[0]["fenced"]
     assert wait_until("the record is delivered", lambda: records(cluster, name), WAIT_S)[0].value() == b"named"
     with pytest.raises(KafkaException):
@@ -168,6 +170,27 @@ def write_fixture(node: Node) -> None:
     begin(client, "t", ("committed", {KEY: "a", **years}))
     client.commit_transaction(WAIT_S)
     begin(client, "t", ("open", {KEY: "a", **years}), ("", {KEY: "b", CANCEL: "key"}))
+
+
+def write_changes(node: Node) -> None:
+    """Overtakes the command of an open transaction, cancels a record twice, and gives a schedule with overdue occurrences another rule."""
+    years, rule = {AFTER: "3000d"}, {KEY: "s", "chronos-repeat-missed": "all"}
+    create_topic(node.kafka, "t", config={PER_SECOND: "0", "chronos.dedup.window.ms": str(1 << 50)})
+    offsets(node.kafka, "t", ("undone", years), ("cancelled twice", years), ("", {**rule, "chronos-repeat": "@every 1s", "chronos-deliver-at": str(now_ms() - 2500), "chronos-repeat-count": "2"}))
+    node.rows("schedule", "cancel", "-t", "t", "0", "1")
+    begin(transactional(node.kafka, "writer"), "t", ("overtaken", {KEY: "k", **years}))
+    offsets(node.kafka, "t", ("outside", {KEY: "k", **years}), ("", {CANCEL: "1"}), ("overdue", {**rule, "chronos-repeat": "0 0 29 2 *", "chronos-repeat-count": "2"}))
+
+
+def test_the_fixture_keeps_overtaking_commands_cancels_and_a_backlog(scratch: Path) -> None:
+    node = node_of_fixture("v0.5.0-changes", scratch, ["transaction.state.log.num.partitions=1"], write_changes)
+    shutil.rmtree(node.data / "1/index/keys")
+    with node:
+        (counts,) = node.rows("schedule", "copy", "-t", "t", "0", "1")
+        assert (counts["copied"], counts["key_changed"]) == (1, 1)
+        node.rows("topic", "alter", "t", "--reset", PER_SECOND)
+        wait_until("the backlog is delivered", lambda: [row["value"] for row in node.rows("consume", "t")] == ["overdue"] * 2, WAIT_S)
+        assert sorted(row["value"] for row in node.rows("schedule", "list", "-t", "t")) == ["outside", "undone"]
 
 
 def test_the_fixture_keeps_settled_commands_and_drops_aborted_ones(scratch: Path) -> None:

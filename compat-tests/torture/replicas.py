@@ -121,7 +121,7 @@ def lead_in_turn(world: World, loads: list[Load]) -> list[str]:
     partitions = [(topic, index) for topic in configs for index in described[topic].partitions]
 
     def held_in(topic: str) -> set[tuple[int, int, int]]:
-        return {(row["partition"], row["schedule_id"], row["due_ms"]) for row in world.ctl("schedule", "list", "-t", topic, "-n", HELD_MAX)}
+        return {(row["partition"], row["schedule_id"], row.get("due_ms")) for row in world.ctl("schedule", "list", "-t", topic, "-n", HELD_MAX)}
 
     def look() -> tuple[list[Shown], list[set[tuple[int, int, int]]]]:
         return at_once(partitions, lambda partition: show(world.cluster.bootstrap, *partition)), at_once(configs, held_in)

@@ -127,7 +127,9 @@ pub(crate) async fn dispatch<S: Service>(
         Reply::Close if origin.hung_up.is_cancelled() => Err(
             "the client has left, or has sent too much, while a batch waited for a transaction; its remaining requests are dropped".into(),
         ),
-        Reply::Close if is_produce => Err("Produce without acks failed".into()),
+        Reply::Close if is_produce => Err(
+            "a Produce request without acks has failed, or one without sequences has waited in vain for a transaction that has its message id; see chronosctl txn list".into(),
+        ),
         Reply::Close => Err(format!("this node does not answer {api:?} now")),
     }
 }

@@ -64,9 +64,9 @@ pub struct RecordRules {
     pub arrival: Arrival,
     /// The setting `schedule.max.delay.ms`.
     pub max_delay_ms: i64,
-    /// Whether an overdue record that is stored at once keeps its schedule key, spread and deadline. Those of producers lose them, like held records.
-    pub keeps_overdue_commands: bool,
-    /// The overdue records that are held, except in transactions.
+    /// Whether a record that is stored at once keeps its schedule key, spread and deadline. Those of producers lose them, like held records.
+    pub keeps_commands: bool,
+    /// The overdue records that are held.
     pub held_overdue: HeldOverdue,
     /// The rules for producers; `None` refuses recurring schedules, and applies no defaults.
     pub schedules: Option<ScheduleRules>,

@@ -52,6 +52,8 @@ pub struct HeldBatch {
     pub keys: Vec<Bytes>,
     /// The schedule keys of the records that are stored at once.
     pub stored_keys: Vec<Bytes>,
+    /// The schedule keys of the held records that a later record of the batch has cancelled.
+    pub cancelled_keys: Vec<Bytes>,
     /// The held records that are recurring schedules.
     pub upserts: Vec<Upsert>,
     /// The records that are stored at once, at their original offsets.
@@ -93,6 +95,7 @@ pub(crate) fn split(
             cancels: Vec::new(),
             keys: Vec::new(),
             stored_keys: Vec::new(),
+            cancelled_keys: Vec::new(),
             upserts: Vec::new(),
             rest: None,
             report: BatchReport::default(),
@@ -215,12 +218,7 @@ impl<'a> Split<'a> {
         let keys_differ = is_apart || (key.as_ref()).is_some_and(|key| self.note_key(record, key));
         self.note_id(record, &sent);
         let (effect, due, recurring) = match timing {
-            Timing::Now => {
-                if let Some(key) = key.as_ref().filter(|_| parsed.has_implied_key) {
-                    self.keep_trace(record, key);
-                }
-                return self.store((record, at), &sent, key, None);
-            }
+            Timing::Now => return self.store((record, at), &sent, key, None),
             Timing::Overdue(due) => return self.store((record, at), &sent, key, Some(due)),
             Timing::Once(due) => (Effect::Held, due, None),
             Timing::Late(due) => {
@@ -233,7 +231,7 @@ impl<'a> Split<'a> {
         };
         self.rest.leave_out(at);
         self.placements.keys_differ |= keys_differ;
-        let state = recurring.as_ref().map(|recurring| recurring.first.state);
+        let state = recurring.as_ref().map(|recurring| &recurring.first.state);
         let count = write_held_headers(record, (&sent, &parsed), state, &mut self.headers)?;
         self.hold(record, count, (due, key.clone(), state.is_some()))?;
         if let Some(key) = key {
@@ -282,7 +280,7 @@ impl<'a> Split<'a> {
         key: Option<Bytes>,
         overdue: Option<DueTime>,
     ) -> Result<Effect, Refused> {
-        let loses_commands = overdue.is_some() && !self.rules.keeps_overdue_commands;
+        let loses_commands = !self.rules.keeps_commands && !sent.is_restored();
         if overdue != self.overdue.last().copied() && !self.held.original.is_transactional() {
             self.overdue.extend(overdue);
         }
@@ -389,7 +387,10 @@ impl<'a> Split<'a> {
         self.note_id(record, sent);
         let keys_differ = self.note_key(record, &key);
         let effect = match self.newest.get(&key) {
-            Some(Some(_held)) => Effect::Cancelled,
+            Some(Some(_held)) => {
+                self.held.cancelled_keys.push(key.clone());
+                Effect::Cancelled
+            }
             Some(None) => Effect::NotFound,
             None => {
                 self.held.report.cancels.push(Cancel {

@@ -75,12 +75,12 @@ pull run | job until-input-ends | | --job j
 kubernetes update | stateful_set | | -
 kubernetes check | stateful_set wait | | -
 kubernetes label | machine label | | -
-schedule list | topic partition after before key header recurring set-aside limit held-twice contains field | after+set-aside before+set-aside contains+held-twice field+held-twice held-twice+set-aside recurring+set-aside | -t t
+schedule list | topic partition after before key header recurring paused set-aside limit held-twice contains field | after+paused after+set-aside before+paused before+set-aside contains+held-twice field+held-twice held-twice+set-aside paused+set-aside recurring+set-aside | -t t
 schedule get | topic partition id schedule-key | id+schedule-key | -t t 1
 schedule history | topic partition id schedule-key limit | id+schedule-key | -t t 1
-schedule cancel | topic partition after before key header recurring set-aside ids ids-from schedule-key dry-run all | after+ids after+ids-from after+schedule-key after+set-aside all+ids all+ids-from all+schedule-key before+ids before+ids-from before+schedule-key before+set-aside header+ids header+ids-from header+schedule-key ids+ids-from ids+key ids+recurring ids+schedule-key ids+set-aside ids-from+key ids-from+recurring ids-from+schedule-key ids-from+set-aside key+schedule-key recurring+schedule-key recurring+set-aside schedule-key+set-aside | -t t 1
-schedule copy | topic partition after before key header set-aside ids schedule-key cancelled request source source-config overdue dry-run recurring | after+set-aside before+set-aside cancelled+schedule-key ids+schedule-key recurring+set-aside request+schedule-key | -t t 1
-schedule export | topic after before key header set-aside recurring partition | after+set-aside before+set-aside recurring+set-aside | -t t
+schedule cancel | topic partition after before key header recurring paused set-aside ids ids-from schedule-key dry-run all | after+ids after+ids-from after+paused after+schedule-key after+set-aside all+ids all+ids-from all+schedule-key before+ids before+ids-from before+paused before+schedule-key before+set-aside header+ids header+ids-from header+schedule-key ids+ids-from ids+key ids+paused ids+recurring ids+schedule-key ids+set-aside ids-from+key ids-from+paused ids-from+recurring ids-from+schedule-key ids-from+set-aside key+schedule-key paused+schedule-key paused+set-aside recurring+schedule-key recurring+set-aside schedule-key+set-aside | -t t 1
+schedule copy | topic partition after before key header paused set-aside ids schedule-key cancelled request source source-config overdue dry-run recurring | after+paused after+set-aside before+paused before+set-aside cancelled+schedule-key ids+schedule-key paused+set-aside recurring+set-aside request+schedule-key | -t t 1
+schedule export | topic after before key header paused set-aside recurring partition | after+paused after+set-aside before+paused before+set-aside paused+set-aside recurring+set-aside | -t t
 schedule import | topic file zone partitioner overdue as-new skip-held dry-run | | -t t -f -
 schedule apply | topic file zone prefix prune dry-run | | -t t -f -
 schedule reschedule | topic partition id to schedule-key expected | schedule-key+to | -t t 1 +1h

@@ -1,15 +1,21 @@
 //! Opens the ports for clients.
 
-use std::{io, net::SocketAddr};
+use std::{io, net::SocketAddr, time::Duration};
 
 use anyhow::anyhow;
-use rustix::net::sockopt::set_tcp_congestion;
+use rustix::net::sockopt::{
+    set_tcp_congestion, set_tcp_keepcnt, set_tcp_keepidle, set_tcp_keepintvl,
+};
 use settings::{Config, ListenerConfig};
 use tokio::net::{TcpListener, TcpSocket};
 use tracing::debug;
 
 /// The TCP congestion control without pacing. Every Linux kernel has it.
 const WITHOUT_PACING: &str = "reno";
+/// A silent connection is probed after this time, and closed if so many probes get no answer: after a minute in all.
+const KEEPALIVE_IDLE: Duration = Duration::from_secs(30);
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(5);
+const KEEPALIVE_PROBES: u32 = 6;
 
 /// A port for clients. Connections are refused until it listens.
 pub(super) struct Port {
@@ -57,6 +63,7 @@ impl Port {
                 SocketAddr::V6(_) => TcpSocket::new_v6()?,
             };
             socket.set_reuseaddr(true)?;
+            keep_alive(&socket)?;
             if address.ip().is_loopback() {
                 do_not_pace(&socket);
             }
@@ -94,6 +101,14 @@ fn cannot_bind(setting: &str, address: SocketAddr, error: &io::Error) -> anyhow:
     anyhow!("{setting}: cannot bind {address}: {error}; name another address or port")
 }
 
+/// Lets the connections of a port end when the host of their client is gone. They inherit the options.
+fn keep_alive(socket: &TcpSocket) -> io::Result<()> {
+    socket.set_keepalive(true)?;
+    set_tcp_keepidle(socket, KEEPALIVE_IDLE)?;
+    set_tcp_keepintvl(socket, KEEPALIVE_INTERVAL)?;
+    Ok(set_tcp_keepcnt(socket, KEEPALIVE_PROBES)?)
+}
+
 /// Turns off TCP pacing for connections within the machine. Many machines use BBR, which sends data in pieces with a
 /// timer for each piece. Locally this has no benefit, and the timers took three quarters of the cost of a fetch.
 /// Connections inherit this option from their listener; it cannot be changed after they are accepted.
@@ -105,7 +120,7 @@ fn do_not_pace(socket: &TcpSocket) {
 
 #[cfg(test)]
 mod tests {
-    use rustix::net::sockopt::tcp_congestion;
+    use rustix::net::sockopt::{socket_keepalive, tcp_congestion, tcp_keepidle};
     use tokio::net::TcpStream;
 
     use super::*;
@@ -118,12 +133,14 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn connections_of_this_machine_are_not_paced() {
+    async fn connections_of_this_machine_are_kept_alive_and_not_paced() {
         let port = Port::bind("127.0.0.1:0".parse().unwrap(), "listeners", 8).unwrap();
         let listener = port.listen().unwrap();
         let address = listener.local_addr().unwrap();
         let (connected, accepted) = tokio::join!(TcpStream::connect(address), listener.accept());
         let (_client, (accepted, _)) = (connected.unwrap(), accepted.unwrap());
         assert_eq!(tcp_congestion(&accepted).unwrap(), WITHOUT_PACING);
+        assert!(socket_keepalive(&accepted).unwrap());
+        assert_eq!(tcp_keepidle(&accepted).unwrap(), KEEPALIVE_IDLE);
     }
 }

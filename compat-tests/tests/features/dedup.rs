@@ -524,7 +524,7 @@ async fn a_transactions_ids_are_decided_by_its_end() {
             assert_eq!(state(&broker, "t", &id), ("taken".into(), Some(base)));
         }
     }
-    // This transaction does not end in time. The record with the same id is refused and not appended.
+    // This transaction does not end in time. The record with the same id has no sequence, so its connection is closed.
     let producer = transactional(&broker, "tx");
     producer.begin_transaction().unwrap();
     send_in(&producer, "in", "open");
@@ -534,11 +534,8 @@ async fn a_transactions_ids_are_decided_by_its_end() {
     );
     // The timeout is behind the transactional id and the acks.
     body[4..8].copy_from_slice(&200i32.to_be_bytes());
-    let Reaction::Answered(answer) = send(&broker.kafka, &frame(0, 7, &body)).unwrap() else {
-        unreachable!("an answer within a second");
-    };
-    let at = 4 + 4 + 2 + 1 + 4 + 4;
-    assert_eq!(answer[at..at + 2], 7i16.to_be_bytes(), "REQUEST_TIMED_OUT");
+    let reaction = send_within(&broker.kafka, &frame(0, 7, &body), TIMEOUT);
+    assert!(matches!(reaction.unwrap(), Reaction::Closed));
     producer.abort_transaction(TIMEOUT).unwrap();
     assert_eq!(state(&broker, "t", "open"), ("free".into(), None));
 }

@@ -124,6 +124,7 @@ async fn every_call_of_the_schedule_service() -> anyhow::Result<()> {
 
     // The same request is sent twice, and then another one for the same records.
     let cancel = |request_id: &str| pb::CancelScheduledMessagesRequest {
+        by_operator: false,
         topic: TOPIC.into(),
         partition: 0,
         schedule_ids: vec![ids[0], 999],

@@ -63,7 +63,7 @@ class Backups(Load):
             for what in differences(show(node.kafka, topic, index), show(self.bootstrap, topic, index), config):
                 self.wrong(f"of {topic}-{index}, the cluster shows {what}")
         command = ("schedule", "list", "-t", topic, "-n", str(HELD_MAX))
-        own, original = ({(row["partition"], row["schedule_id"], row["due_ms"]) for row in rows} for rows in (ctl(node, *command), self.world.ctl(*command)))
+        own, original = ({(row["partition"], row["schedule_id"], row.get("due_ms")) for row in rows} for rows in (ctl(node, *command), self.world.ctl(*command)))
         if own != original:
             self.wrong(f"in {topic}, the restore also holds {sorted(own - original)[:3]}, and not {sorted(original - own)[:3]}")
 

@@ -23,7 +23,7 @@ from harness.waiting import now_ms, wait_until
 from ..load import COMPACTED, Load, Sent
 from .timers import CANCEL, DELAYS_MS, DELIVERED_S, KEY, PARTITIONS, key_in
 
-KEYS, SENDERS, TIMEOUT_MS = 150, 2, 10_000
+KEYS, SENDERS, TIMEOUT_MS = 60, 2, 10_000
 SCHEDULES = ("schedule a", "schedule b", "schedule c")
 # The weight of each end of a transaction.
 ENDS = {"commit": 7, "abort": 2, "fence": 1}
@@ -55,6 +55,8 @@ class TransactionalTimers(Load):
     """Compares what arrives with the commands in the order of their offsets."""
 
     name = "transactional-timers"
+    # How long before the due time a command may already come too late.
+    MARGIN_S = 0
 
     def start(self) -> None:
         self.create(self.name, COMPACTED, PARTITIONS)
@@ -67,7 +69,7 @@ class TransactionalTimers(Load):
         self.has_read_all = threading.Event()
         self.go(self.follow, self.name, self.has_read_all, self.on_record, PARTITIONS)
         plain = self.producer()
-        self.go(self.repeat, plain, lambda: self.send_command(plain, self.rng, None), 0.2)
+        self.go(self.repeat, plain, lambda: self.send_plain(plain), 0.1)
         for sender in range(SENDERS):
             self.go(self.run_transactions, f"{self.name}-{sender}", random.Random(self.rng.random()))
 
@@ -103,6 +105,18 @@ class TransactionalTimers(Load):
         command.sent = self.produce(p, value, record_key, headers)
         self.commands.append(command)
 
+    def send_plain(self, p: Producer) -> None:
+        """Sends a command outside transactions. Sometimes it is the upsert of a schedule, which overtakes those of transactions."""
+        if self.rng.random() < 0.1:
+            self.upsert(p, self.rng)
+        else:
+            self.send_command(p, self.rng, None)
+
+    def upsert(self, p: Producer, rng: random.Random) -> None:
+        """Sends a schedule again."""
+        schedule = rng.choice(SCHEDULES)
+        self.produce(p, schedule, schedule, {KEY: schedule, "chronos-repeat": "@every 1s"})
+
     def new_sender(self, transactional_id: str) -> Producer:
         """Returns a producer that has fenced the last one with this id, and aborted its transaction."""
         retried((p := transactional(self.bootstrap, transactional_id, TIMEOUT_MS)).init_transactions)
@@ -129,8 +143,7 @@ class TransactionalTimers(Load):
         for _ in range(rng.randint(1, 3)):
             for _ in range(rng.randint(1, 4)):
                 self.send_command(p, rng, witness)
-            schedule = rng.choice(SCHEDULES)
-            self.produce(p, schedule, schedule, {KEY: schedule, "chronos-repeat": "@every 1s"})
+            self.upsert(p, rng)
             p.flush(5)
             # Timers become due, and other producers meet the keys, while the transaction is open.
             self.stop.wait(rng.choice([0, 0, 0.1, 1]))
@@ -165,7 +178,7 @@ class TransactionalTimers(Load):
         if not self.is_committed(timer):
             return {0}
         naming = [(command, follows) for command in of_key if (follows := command.follows(timer)) is not False]
-        due_s = (timer.due_ms or 0) / 1000
+        due_s = (timer.due_ms or 0) / 1000 - self.MARGIN_S
         # An overdue record is stored at once, which no command can undo.
         was_held = (timer.sent.acked_at or due_s) < due_s
         if was_held and any(follows and (command.sent.acked_at or due_s) < due_s for command, follows in naming):

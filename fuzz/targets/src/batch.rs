@@ -26,7 +26,7 @@ pub fn run(data: &[u8]) {
         aliases: [].into(),
         arrival: Arrival::at(NOW_MS),
         max_delay_ms: 366 * 86_400_000,
-        keeps_overdue_commands: false,
+        keeps_commands: false,
         held_overdue: records::HeldOverdue::default(),
         schedules: Some(records::ScheduleRules::of_only_partition(
             recurrence::Zones::bundled(),

@@ -34,16 +34,16 @@ pub fn run(data: &[u8]) {
     let Some(first) = schedule.first(NOW_MS) else {
         return;
     };
-    let times: Vec<_> = schedule.due_times(first, NOW_MS).take(3).collect();
+    let times: Vec<_> = schedule.due_times(first.clone(), NOW_MS).take(3).collect();
     assert!(
         times[0] > NOW_MS && times.is_sorted_by(|a, b| a < b),
         "{times:?}"
     );
-    let late = schedule.on_due(first, first.due + OUTAGE_MS);
+    let late = schedule.on_due(first.clone(), first.due + OUTAGE_MS);
     assert!(
-        late.next.is_none_or(|next| next.due > first.due),
+        late.next.as_ref().is_none_or(|next| next.due > first.due),
         "{late:?}"
     );
-    let upserted = schedule.upsert(first, Some((&schedule, first)), (NOW_MS, 0));
+    let upserted = schedule.upsert(first.clone(), Some((&schedule, first.clone())), (NOW_MS, 0));
     assert_eq!(upserted, first.into());
 }

@@ -132,24 +132,15 @@ impl ChronosHeaders<'_> {
 /// send their schedules at each start, and an upsert can be late.
 pub fn first_occurrence(schedule: &Schedule, after: i64, now: i64) -> Result<Held, HeaderRefused> {
     let first = schedule.first_or_ending(after, now);
-    if !schedule.has_ended(first.state) {
-        return Ok(first);
+    if schedule.has_ended(&first.state) && schedule.until.is_none() {
+        let why = "has no occurrence; do its times exist in its zone?";
+        return Err(malformed(REPEAT, why));
     }
-    match (schedule.start, schedule.until) {
-        (_, None) => Err(malformed(
-            REPEAT,
-            "has no occurrence; do its times exist in its zone?",
-        )),
-        (Some(start), Some(until)) if until > now && schedule.first(start - 1).is_none() => {
-            let why = format!("is before the first occurrence from {DELIVER_AT} on");
-            Err(malformed(REPEAT_UNTIL, &why))
-        }
-        _ => Ok(first),
-    }
+    Ok(first)
 }
 
 /// Encodes the record that remembers an ended schedule. It has the record key and the headers of the schedule's times, and no value.
-pub fn ended_record(record: &RecordRef<'_>, state: State) -> Result<Vec<u8>, RecordError> {
+pub fn ended_record(record: &RecordRef<'_>, state: &State) -> Result<Vec<u8>, RecordError> {
     let without_value = Record {
         key: record.key().map(Bytes::copy_from_slice),
         timestamp_delta: record.timestamp_delta,
@@ -169,7 +160,7 @@ pub fn ended_record(record: &RecordRef<'_>, state: State) -> Result<Vec<u8>, Rec
 /// Encodes a record as an occurrence with this state. Headers for which `keeps` returns false are left out.
 pub fn with_state(
     record: &RecordRef<'_>,
-    state: State,
+    state: &State,
     keeps: impl Fn(&[u8]) -> bool,
 ) -> Result<Vec<u8>, RecordError> {
     let (mut headers, mut count) = (Vec::new(), 1);

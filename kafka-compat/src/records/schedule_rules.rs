@@ -42,7 +42,8 @@ impl ScheduleRules {
 /// The due times at which records are held although these times have passed.
 #[derive(Clone, Debug, Default)]
 pub struct HeldOverdue {
-    /// All times from this one on. The cancels of such records may still be on their way: after a restore, or in the inbox of a pull job.
+    /// All times from this one on. Deliveries are paused, or the cancels of such records may still be on their way: after a restore, or in the
+    /// inbox of a pull job.
     pub from: Option<DueTime>,
     /// These times, sorted. They have records that are not fired yet, which a later record must not overtake.
     pub unfired: Vec<DueTime>,

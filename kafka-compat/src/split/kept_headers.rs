@@ -27,7 +27,7 @@ pub(super) fn copy_headers(
 pub(super) fn write_held_headers(
     record: &RecordRef<'_>,
     (sent, parsed): (&ChronosHeaders<'_>, &ChronosHeaders<'_>),
-    state: Option<recurrence::State>,
+    state: Option<&recurrence::State>,
     out: &mut Vec<u8>,
 ) -> Result<Option<usize>, Refused> {
     let key = parsed.schedule_key()?;
@@ -42,7 +42,7 @@ pub(super) fn write_held_headers(
     };
     out.clear();
     let mut count = copy_headers(record, keeps, out)?;
-    let state = state.map(|state| state.to_string());
+    let state = state.map(ToString::to_string);
     for (name, value) in [
         (SCHEDULE_KEY, key.filter(|_| changes_key)),
         (REPEAT_STATE, state.as_deref().map(str::as_bytes)),

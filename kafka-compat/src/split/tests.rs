@@ -28,7 +28,7 @@ fn rules() -> RecordRules {
         aliases: [].into(),
         arrival: Arrival::at(NOW_MS),
         max_delay_ms: 366 * 86_400_000,
-        keeps_overdue_commands: false,
+        keeps_commands: false,
         held_overdue: HeldOverdue::default(),
         schedules: Some(ScheduleRules::of_only_partition(
             recurrence::Zones::bundled(),
@@ -92,9 +92,11 @@ fn the_log_keeps_the_message_ids_of_replaced_records() {
     let frame = HoldFrame::parse(&frame).unwrap().unwrap();
     let held: Vec<_> = frame.entries.iter().map(|entry| entry.id.0).collect();
     assert_eq!(held, [3]);
-    let id = |record: Record| record.last_header(MESSAGE_ID).unwrap().clone().unwrap();
-    let ids: Vec<_> = frame.replaced_records().map(|r| id(r.unwrap())).collect();
-    let mut ids: Vec<_> = frame.replaced.iter().map(|e| e.id.0).zip(ids).collect();
+    let ids = (frame.replaced_records()).map(|record| value_of(&record.unwrap(), MESSAGE_ID));
+    let ids = frame.replaced.iter().zip(ids);
+    let mut ids: Vec<_> = ids
+        .filter_map(|(entry, id)| Some((entry.id.0, id?)))
+        .collect();
     ids.sort_unstable();
     assert_eq!(ids, [(0, "1".into()), (1, "2".into()), (2, "3".into())]);
 }
@@ -241,7 +243,7 @@ fn value_of(record: &Record, name: &str) -> Option<String> {
 /// Stores a record at once with all its headers, as a replay job does. Returns the headers that a consumer copies from it, and then `added`.
 fn copy_of(original: &[(&'static str, &str)], added: &[(&'static str, &str)]) -> Headers {
     let rules = RecordRules {
-        keeps_overdue_commands: true,
+        keeps_commands: true,
         message_ids: Some(HASH),
         ..rules()
     };
@@ -262,7 +264,7 @@ const STORED_AT_ONCE: [(&str, &str); 5] = [
 ];
 
 #[test]
-fn a_copy_is_stored_as_it_is_and_changes_nothing() {
+fn a_copy_is_stored_and_changes_nothing() {
     let copy = copy_of(&STORED_AT_ONCE, &[("traceparent", "other")]);
     let sent = batch(&[copy.clone(), copy]);
     let after_the_deadline = RecordRules {
@@ -270,9 +272,9 @@ fn a_copy_is_stored_as_it_is_and_changes_nothing() {
         arrival: Arrival::at(NOW_MS + 60_000),
         ..rules()
     };
-    let checked = check_produce(Some(sent.clone()), &after_the_deadline).unwrap();
+    let checked = check_produce(Some(sent), &after_the_deadline).unwrap();
     assert!(checked.held.is_none());
-    assert_eq!(checked.batch.bytes, sent);
+    assert_eq!(visible(&checked).len(), 2);
     assert_eq!(checked.ids.checked(), []);
     // A start and a follower find the same ids in the log.
     assert_eq!(HASH.of_batch(&checked.batch).unwrap(), checked.ids.found);
@@ -556,9 +558,9 @@ fn an_overdue_record_keeps_its_time_and_loses_its_other_commands() {
         (DELIVER_BY, SOON),
         ("trace", "t"),
     ]);
-    let names = |keeps_overdue_commands| -> Vec<_> {
+    let names = |keeps_commands| -> Vec<_> {
         let rules = RecordRules {
-            keeps_overdue_commands,
+            keeps_commands,
             ..rules()
         };
         let checked = check_produce(Some(batch(std::slice::from_ref(&overdue))), &rules).unwrap();
@@ -574,36 +576,33 @@ fn an_overdue_record_keeps_its_time_and_loses_its_other_commands() {
 }
 
 #[test]
-fn an_overdue_record_is_held_only_at_the_given_times_and_never_in_a_transaction() {
+fn a_record_without_a_time_loses_its_commands_and_is_marked_as_a_timer() {
+    let sent = headers(&[(SCHEDULE_KEY, "k"), (DELIVER_BY, SOON)]);
+    let stored = visible(&check_produce(Some(batch(&[sent])), &rules()).unwrap()).remove(0);
+    let names: Vec<_> = stored.headers.iter().map(|(name, _)| name).collect();
+    assert_eq!(names, [DEADLINE, APPLIED]);
+    // It has no entry for the key or the deadline, so a retry can set them again.
+    assert_eq!(
+        value_of(&stored, APPLIED).unwrap().as_bytes(),
+        common::applied::TIMER
+    );
+}
+
+#[test]
+fn an_overdue_record_is_held_only_at_the_given_times() {
     let past = DueTime(PAST.parse().unwrap());
-    let is_held = |from, unfired: &[DueTime], attributes| {
+    let is_held = |from, unfired: &[DueTime]| {
+        let unfired = unfired.to_vec();
         let rules = RecordRules {
-            held_overdue: HeldOverdue {
-                from,
-                unfired: unfired.to_vec(),
-            },
+            held_overdue: HeldOverdue { from, unfired },
             ..rules()
         };
-        let sent = BatchView::parse(batch(&[headers(&[(DELIVER_AT, PAST)])])).unwrap();
-        let header = BatchHeader {
-            attributes,
-            producer_id: 1,
-            producer_epoch: 0,
-            base_sequence: 0,
-            ..sent.header
-        };
-        let checked =
-            check_produce(Some(build_batch(header, &sent.bytes[HEADER_LEN..])), &rules).unwrap();
-        visible(&checked).is_empty()
+        let sent = batch(&[headers(&[(DELIVER_AT, PAST)])]);
+        visible(&check_produce(Some(sent), &rules).unwrap()).is_empty()
     };
     let later = DueTime(past.0 + 1);
-    assert!(is_held(None, &[past], 0) && is_held(Some(past), &[], 0));
-    assert!(!is_held(Some(later), &[later], 0));
-    assert!(!is_held(
-        Some(past),
-        &[past],
-        storage::batch::ATTR_TRANSACTIONAL
-    ));
+    assert!(is_held(None, &[past]) && is_held(Some(past), &[]));
+    assert!(!is_held(Some(later), &[later]));
 }
 
 #[test]

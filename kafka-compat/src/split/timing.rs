@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use common::{headers::PULLED_FROM, partitioner::Partitioner, units::DueTime};
-use recurrence::{AHEAD_MS, Held, Schedule, offset_within};
+use recurrence::{Held, Schedule, offset_within};
 use storage::{batch::BatchHeader, record::RecordRef};
 
 use super::placements::header;
@@ -42,7 +42,7 @@ pub struct Upsert {
     pub key: Bytes,
     /// The schedule.
     pub schedule: Schedule,
-    /// The occurrence that is held if the schedule is new.
+    /// The first occurrence after the arrival.
     pub first: Held,
     /// The time at which a pulled record was sent to its inbox. The upsert acts as if it had arrived then.
     pub sent_ms: Option<i64>,
@@ -63,9 +63,7 @@ pub(super) fn of(
         at if at.0 > now => Timing::Once(at),
         _ if due.is_none() => Timing::Now,
         // No timer lies before 1970.
-        at if rules.held_overdue.has(at) && !batch.is_transactional() => {
-            Timing::Once(at.max(DueTime(0)))
-        }
+        at if rules.held_overdue.has(at) => Timing::Once(at.max(DueTime(0))),
         at => Timing::Overdue(at),
     };
     let (spread_ms, deadline) = (parsed.spread_ms()?, parsed.deadline()?);
@@ -131,8 +129,7 @@ fn recurring(
             }
         });
     let now = sent_ms.unwrap_or(rules.arrival.earliest_ms);
-    let after = now + AHEAD_MS;
-    let after = earliest.map_or(after, |at| after.max(at.0 - 1));
+    let after = earliest.map_or(now, |at| now.max(at.0 - 1));
     let first = first_occurrence(&schedule, after, now)?;
     Ok(Timing::Recurring(Recurring {
         schedule,

@@ -1,5 +1,6 @@
 //! Collects the records of a produced batch that are stored at once.
 
+use common::applied;
 use storage::{
     batch::{BatchHeader, BatchView},
     record::{RecordError, RecordRef, put_header},
@@ -69,6 +70,9 @@ impl<'a> VisibleRecords<'a> {
         self.latest = self.latest.max(Some(record.timestamp_delta));
         let shortened = sent.as_delivered().filter(|_| loses_commands);
         let needs_applied = (shortened.as_ref().unwrap_or(sent)).write_applied(&mut self.applied);
+        if shortened.is_some_and(|shortened| !shortened.has_time()) {
+            self.applied.extend_from_slice(&applied::TIMER);
+        }
         let is_restored = sent.is_restored();
         let loses_headers = shortened.is_some() || sent.has_earlier_deadline || is_restored;
         let deadline = (sent.deadline().ok().flatten())

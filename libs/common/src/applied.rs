@@ -22,6 +22,8 @@ pub const DEADLINE: u8 = b'b';
 /// An entry that says that the record is stored as it is: only its message id counts, and the defaults of its topic do not apply. Restored records
 /// and the dead letters of pull jobs have it. The broker removes it.
 pub const RESTORED: [u8; ENTRY_LEN] = *b"r00000000";
+/// An entry that says that the record was a timer, although it has lost all headers that say so. A forward job reads it.
+pub const TIMER: [u8; ENTRY_LEN] = *b"h00000000";
 
 /// Returns the entry of a command.
 pub fn entry(letter: u8, value: &[u8]) -> [u8; ENTRY_LEN] {
@@ -39,6 +41,11 @@ pub fn entry(letter: u8, value: &[u8]) -> [u8; ENTRY_LEN] {
 /// Returns whether the value of the header has the entry [`RESTORED`].
 pub fn is_restored(applied: Option<&[u8]>) -> bool {
     applied.is_some_and(|applied| applied.as_chunks().0.contains(&RESTORED))
+}
+
+/// Returns whether the value of the header has the entry [`TIMER`].
+pub fn was_timer(applied: Option<&[u8]>) -> bool {
+    applied.is_some_and(|applied| applied.as_chunks().0.contains(&TIMER))
 }
 
 /// Returns whether a command has acted before, by the value of the header.

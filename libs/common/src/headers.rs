@@ -61,7 +61,7 @@ pub const DEADLINE: &str = "__deadline";
 /// An inbox that the record has passed, as `<cluster id>/<topic>`. No forward job writes the record there.
 pub const PULLED_FROM: &str = "__pull.source";
 
-/// The commands that a record with a delivery time loses, also if it was overdue and never held. A copy of it would otherwise act with them.
+/// The commands that a record loses before consumers get it, also if it was never held. A copy of it would otherwise act with them.
 pub const ONLY_WHILE_HELD: [&str; 3] = [SCHEDULE_KEY, DELIVER_SPREAD, DELIVER_BY];
 
 /// The longest message id or schedule key, in bytes.

@@ -97,6 +97,8 @@ number! {
 }
 
 impl DueTime {
+    /// The due time of a paused schedule: the start of the year 9000.
+    pub const PAUSED: Self = Self(221_845_392_000_000);
     /// The due time of a record that is set aside: the start of the year 9999.
     pub const SET_ASIDE: Self = Self(253_370_764_800_000);
 }

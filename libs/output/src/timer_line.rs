@@ -6,6 +6,7 @@
 use common::{
     header_values,
     headers::{DELIVER_BY, REPEAT, REPEAT_STATE, REPEAT_ZONE, SCHEDULE_KEY},
+    units::DueTime,
 };
 use jiff::Timestamp;
 use proto::{admin::v1 as pb, time::millis};
@@ -52,14 +53,15 @@ impl<'a> TimerLine<'a> {
         let state = header(REPEAT_STATE).and_then(State::parse);
         // An ended schedule has only the time at which this topic has learned of its end.
         let time = |at| (!held.ended).then(|| utc(millis(at)));
+        let has_due_time = millis(held.deliver_time.as_ref()) != DueTime::PAUSED.0;
         let headers = held.headers.iter();
         Self {
             schedule_key: header(SCHEDULE_KEY).and_then(|key| str::from_utf8(key).ok()),
-            due: time(held.deliver_time.as_ref()),
+            due: time(held.deliver_time.as_ref()).filter(|_| has_due_time),
             deadline: header(DELIVER_BY).and_then(header_values::time_ms).map(utc),
             repeat: header(REPEAT).and_then(header_values::text),
             zone: header(REPEAT_ZONE).and_then(header_values::text),
-            delivered: state.map(|state| state.delivered),
+            delivered: state.as_ref().map(|state| state.delivered),
             paused: state.map(|state| state.is_paused),
             ended: held.ended.then_some(true),
             set_aside: Some(held.set_aside_reason.as_str()).filter(|why| !why.is_empty()),

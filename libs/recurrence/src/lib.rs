@@ -15,11 +15,8 @@ use jiff::{SignedDuration, Span, SpanRelativeTo};
 
 pub use self::{
     rule::Rule,
-    schedule::{
-        AHEAD_MS, COUNTED_MAX, Changed, Held, Missed, Occurrence, PAUSED_DUE, Schedule, Step,
-        offset_within,
-    },
-    state::{Gap, State},
+    schedule::{COUNTED_MAX, Changed, Held, Missed, Occurrence, Schedule, Step, offset_within},
+    state::{Gap, Rescheduled, Run, State},
     zones::Zones,
 };
 

@@ -31,6 +31,11 @@ pub(crate) fn have_same_times(one: &Cron, other: &Cron) -> bool {
     one == other || times(one) == times(other) && days(one).eq(days(other))
 }
 
+/// Returns whether a rule has times in each hour of its days.
+pub(crate) fn has_all_hours(cron: &Cron) -> bool {
+    (0..24).all(|hour| cron.pattern.hour_match(hour) == Ok(true))
+}
+
 /// Returns whether the clocks of two zones agree from a time on.
 pub(crate) fn have_same_clocks(one: &TimeZone, other: &TimeZone, from_ms: i64) -> bool {
     if one.iana_name() == other.iana_name() {

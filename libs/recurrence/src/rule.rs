@@ -139,6 +139,26 @@ impl Rule {
             _ => self.interval_ms() == other.interval_ms(),
         }
     }
+
+    /// Returns whether two cron rules have the same local times. A rule that names all hours follows real time instead, as when the clocks change.
+    pub(crate) fn has_local_times_of(&self, other: &Self) -> bool {
+        match (&self.0, &other.0) {
+            (Kind::Cron { cron, .. }, Kind::Cron { cron: other, .. }) => {
+                meaning::have_same_times(cron, other) && !meaning::has_all_hours(cron)
+            }
+            _ => false,
+        }
+    }
+
+    /// Returns when the clocks of this rule's zone first show the local time that those of `other` reach at `time`.
+    pub(crate) fn same_local_time(&self, other: &Self, time: i64) -> Option<i64> {
+        let Kind::Cron { zone, .. } = &self.0 else {
+            return None;
+        };
+        Timestamp::from_millisecond(time).ok()?;
+        // An occurrence at the end of a gap stands for the local times that the clocks have skipped.
+        first_instant(time + i64::from(other.utc_offset(time - 1)) * 1_000, zone)
+    }
 }
 
 /// Returns the next time of a rule that runs once for each of its local times.

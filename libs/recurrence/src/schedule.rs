@@ -1,26 +1,24 @@
-//! Decides which occurrence of a schedule is held, and which is delivered. `changes` has upserts and pauses.
+//! Decides which occurrence of a schedule is held, and which is delivered. `times` finds the next occurrences of a state, `upsert` changes a
+//! schedule, and `pause` stops and continues it.
 //!
 //! An occurrence *waits* from its planned time until it is delivered: for its jitter, for a limit, or for a node. Whatever drops a waiting
 //! occurrence counts it as missed.
 
-mod changes;
+mod pause;
+mod times;
+mod upsert;
 
 use std::sync::Arc;
 
+use common::units::DueTime;
 use twox_hash::XxHash3_64;
 
-pub use self::changes::Changed;
 use crate::{Rule, State};
 
-/// Release 0.4.0 writes a record at most this long before it is due. A new schedule begins later than that, so that it cannot repeat the last
-/// occurrence of one that has just ended.
-pub const AHEAD_MS: i64 = 250;
 /// An occurrence that is later than this is missed.
 const MISSED_AFTER_MS: i64 = 60_000;
 /// The most missed occurrences of a cron rule that are counted, since each takes a search.
 pub const COUNTED_MAX: u64 = 100;
-/// The due time of a paused schedule: the start of the year 9000.
-pub const PAUSED_DUE: i64 = 221_845_392_000_000;
 /// The planned time of a schedule that has no further one.
 const NEVER: i64 = i64::MAX;
 
@@ -68,7 +66,7 @@ pub struct Schedule {
 }
 
 /// The held occurrence of a schedule.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Held {
     /// The state of the schedule.
     pub state: State,
@@ -86,7 +84,7 @@ pub struct Occurrence {
 }
 
 /// The result of an occurrence that has become due.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Step {
     /// The occurrence to deliver.
     pub delivered: Option<Occurrence>,
@@ -96,6 +94,21 @@ pub struct Step {
     pub ended: Option<State>,
     /// The number of occurrences that are never delivered.
     pub missed: u64,
+}
+
+/// The result of an upsert or a resume.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Changed {
+    /// The occurrence to hold.
+    pub held: Held,
+    /// The number of waiting occurrences that are never delivered.
+    pub missed: u64,
+}
+
+impl From<Held> for Changed {
+    fn from(held: Held) -> Self {
+        Self { held, missed: 0 }
+    }
 }
 
 /// Returns a number of milliseconds below `span_ms` that depends only on `key` and `seed`; 0 if the span is empty.
@@ -116,21 +129,33 @@ impl Schedule {
         self.held_or_ending(self.new_state(after), now)
     }
 
+    /// Returns the occurrence with which a key that has had no schedule begins instead of `first`, if the start has passed within the last minute.
+    /// A program that starts a schedule "now" then gets its first occurrence, however long the record took to arrive.
+    pub fn first_since_start(&self, first: &Held, now: i64) -> Option<Held> {
+        let start = self.start.filter(|_| self.has_just_started(now))?;
+        let held = self.first(start - 1)?;
+        (held.state.planned <= first.state.planned).then_some(held)
+    }
+
+    fn has_just_started(&self, now: i64) -> bool {
+        (self.start).is_some_and(|start| (now - MISSED_AFTER_MS..=now).contains(&start))
+    }
+
     fn new_state(&self, after: i64) -> State {
         let after = after.max(self.start.unwrap_or(0) - 1);
         self.planned_after(after, State::default())
     }
 
     /// Returns whether the schedule has reached its count or its last time.
-    pub fn has_ended(&self, state: State) -> bool {
+    pub fn has_ended(&self, state: &State) -> bool {
         state.planned > self.until.unwrap_or(NEVER - 1)
             || self.count.is_some_and(|count| state.delivered >= count)
     }
 
     /// Returns the occurrence to hold instead of one that was planned with other zone data.
     pub fn replan(&self, held: Held, now: i64) -> Held {
-        let state = self.with_current_zone(held.state);
-        if state.planned == held.state.planned || self.is_rescheduled(held) {
+        let state = self.with_current_zone(held.state.clone());
+        if state.planned == held.state.planned || self.is_rescheduled(&held) {
             return held;
         }
         self.held_or_ending(state, now)
@@ -138,47 +163,51 @@ impl Schedule {
 
     /// Decides about an occurrence that is due. The next time follows from its planned time, so that nothing drifts or repeats when the clock is set.
     pub fn on_due(&self, held: Held, now: i64) -> Step {
+        let is_rescheduled = self.is_rescheduled(&held);
         let state = self.with_current_zone(held.state);
-        let is_early = |next: Held| !self.is_rescheduled(held) && next.due > now.max(held.due);
-        if self.held(state).is_none_or(is_early) {
+        let is_early = !is_rescheduled && self.due(&state) > now.max(held.due);
+        if is_early || self.has_ended(&state) {
             return self.step_to(state, now);
         }
         let is_missed = |due: i64| now.saturating_sub(due) > MISSED_AFTER_MS && !state.is_paused;
-        let (state, missed) = match self.missed {
+        let (mut state, missed) = match self.missed {
             Missed::Skip if is_missed(held.due) => {
                 let (last, later) =
                     self.last_until(state, now - self.delay_ms - MISSED_AFTER_MS - 1);
                 return Step {
                     missed: later + 1,
-                    ..self.step_to(self.planned_after(last.planned, last), now)
+                    ..self.step_to(self.following(last), now)
                 };
             }
             // An occurrence that was moved beyond later ones is not delivered together with the newest of them.
-            Missed::Latest if is_missed(held.due.min(self.due(state))) => {
+            Missed::Latest if is_missed(held.due.min(self.due(&state))) => {
                 self.last_until(state, now - self.delay_ms)
             }
             _ => (state, 0),
         };
         let planned = state.planned;
-        let delivered = State {
-            last: planned,
-            delivered: state.delivered.saturating_add(1),
-            ..state
-        };
+        state.last = state.last.max(planned);
+        state.delivered = state.delivered.saturating_add(1);
         Step {
             delivered: Some(Occurrence { planned, missed }),
             missed,
-            ..self.step_to(self.planned_after(planned, delivered), now)
+            ..self.step_to(self.following(state), now)
         }
     }
 
     /// Returns a step that holds the occurrence of a state, or ends the schedule.
     fn step_to(&self, state: State, now: i64) -> Step {
-        // An upsert after the last time finds no occurrence by itself, unless a user has fired one early.
-        let could_repeat = self.count.is_some() && state.delivered > 0 || state.last > now;
+        if !self.has_ended(&state) {
+            return Step {
+                next: self.held(state),
+                ..Step::default()
+            };
+        }
+        // An upsert after the last time finds no occurrence by itself, unless a user has fired one early, or the start would count again.
+        let could_repeat = state.last > now
+            || state.delivered > 0 && (self.count.is_some() || self.has_just_started(now));
         Step {
-            next: self.held(state),
-            ended: (self.has_ended(state) && could_repeat).then_some(state),
+            ended: could_repeat.then_some(state),
             ..Step::default()
         }
     }
@@ -186,11 +215,11 @@ impl Schedule {
     /// Returns the due times of the held occurrence and of those after it. For a paused schedule, they are those after a resume at `now`.
     pub fn due_times(&self, held: Held, now: i64) -> impl Iterator<Item = i64> {
         let first = self.replan(self.resume(held, now).held, now);
-        let first = self.held(first.state).map(|_| first);
-        let (mut next, mut latest) = (first, i64::MIN);
+        let mut next = Some(first).filter(|first| !self.has_ended(&first.state));
+        let mut latest = i64::MIN;
         std::iter::from_fn(move || {
             loop {
-                let held = next?;
+                let held = next.take()?;
                 // Occurrences wait for an earlier one that was rescheduled beyond them, and can be missed meanwhile.
                 latest = latest.max(held.due);
                 let step = self.on_due(held, latest.max(now));
@@ -202,105 +231,36 @@ impl Schedule {
         })
     }
 
-    fn next(&self, after: i64) -> Option<i64> {
-        self.rule.next(after, self.start.unwrap_or(0))
+    /// Returns the occurrence to hold after all that are due at `now` are dropped.
+    pub fn without_due(&self, held: Held, now: i64) -> Held {
+        let (state, _) = self.leave_out(self.with_current_zone(held.state), now - self.delay_ms);
+        self.held_or_ending(state, now)
     }
 
-    /// Returns the state at the first planned time after `after` that is not in the gap.
-    fn planned_after(&self, after: i64, state: State) -> State {
-        let next = self.next(after).unwrap_or(NEVER);
-        match state.gap {
-            Some(gap) if next >= gap.from => {
-                self.planned_after(after.max(gap.to - 1), State { gap: None, ..state })
-            }
-            _ => self.planned_at(next, state),
-        }
-    }
-
-    fn planned_at(&self, planned: i64, state: State) -> State {
-        State {
-            planned,
-            utc_offset: self.rule.utc_offset(planned),
-            ..state
-        }
-    }
-
-    fn due(&self, state: State) -> i64 {
+    fn due(&self, state: &State) -> i64 {
         if state.is_paused {
-            return PAUSED_DUE;
+            return DueTime::PAUSED.0;
         }
         state.planned.saturating_add(self.delay_ms)
     }
 
-    fn is_rescheduled(&self, held: Held) -> bool {
-        self.held(held.state)
-            .is_some_and(|planned| planned.due != held.due)
+    fn is_rescheduled(&self, held: &Held) -> bool {
+        !self.has_ended(&held.state) && self.due(&held.state) != held.due
     }
 
     /// Returns the occurrence of a state; `None` if the schedule has ended.
     fn held(&self, state: State) -> Option<Held> {
-        (!self.has_ended(state)).then(|| Held {
-            state,
-            due: self.due(state),
-        })
+        let due = self.due(&state);
+        (!self.has_ended(&state)).then_some(Held { state, due })
     }
 
     /// Returns the occurrence of a state. If the schedule has ended, the occurrence is due now, and [`Self::on_due`] drops it.
     fn held_or_ending(&self, state: State, now: i64) -> Held {
-        self.held(state).unwrap_or(Held { state, due: now })
-    }
-
-    /// Returns the state with the same local time in the zone data of this node.
-    fn with_current_zone(&self, state: State) -> State {
-        let ahead_s = i64::from(self.rule.utc_offset(state.planned)) - i64::from(state.utc_offset);
-        if ahead_s == 0 {
-            return state;
-        }
-        let before = state.planned.saturating_sub(1);
-        if !self.rule.has_fixed_times() && self.next(before) == Some(state.planned) {
-            return self.planned_at(state.planned, state);
-        }
-        let after = before.saturating_sub(ahead_s * 1_000).max(state.last);
-        self.planned_after(after, state)
-    }
-
-    /// Returns the state at the last time that is planned up to `end`, and the number of times that it has advanced by.
-    fn last_until(&self, state: State, end: i64) -> (State, u64) {
-        let end = end.min(self.until.unwrap_or(NEVER));
-        let before_gap = state.gap.map_or(end, |gap| end.min(gap.from - 1));
-        let (last, count) = self.last_of_rule(state.planned, before_gap);
-        match state.gap.map(|gap| self.planned_after(gap.from - 1, state)) {
-            Some(behind) if behind.planned <= end => {
-                let (last, later) = self.last_until(behind, end);
-                (last, count + 1 + later)
-            }
-            _ => (self.planned_at(last, state), count),
-        }
-    }
-
-    /// Returns the last time of the rule from `first` up to `end`, and the number of those after `first`.
-    fn last_of_rule(&self, first: i64, end: i64) -> (i64, u64) {
-        if let Some(interval_ms) = self.rule.interval_ms() {
-            let count = (end - first).max(0) / interval_ms;
-            return (first + count * interval_ms, count.unsigned_abs());
-        }
-        let next = |after| self.next(after).filter(|next| *next <= end);
-        let (mut last, mut count) = (first, 0);
-        while count < COUNTED_MAX {
-            let Some(later) = next(last) else {
-                return (last, count);
-            };
-            (last, count) = (later, count + 1);
-        }
-        // A binary search: no time is planned after `none_after`.
-        let mut none_after = end;
-        while last < none_after {
-            let middle = last + (none_after - last) / 2;
-            match next(middle) {
-                Some(later) => last = later,
-                None => none_after = middle,
-            }
-        }
-        (last, count)
+        let due = if self.has_ended(&state) {
+            now
+        } else {
+            self.due(&state)
+        };
+        Held { state, due }
     }
 }

@@ -4,7 +4,7 @@
 
 use jiff::Timestamp;
 use proptest::{prelude::*, test_runner::RngSeed};
-use recurrence::{AHEAD_MS, Held, Missed, Occurrence, Schedule, State, Zones, offset_within};
+use recurrence::{Held, Missed, Occurrence, Schedule, State, Zones, offset_within};
 
 const MINUTE: i64 = 60_000;
 const HOUR: i64 = 60 * MINUTE;
@@ -32,7 +32,7 @@ fn schedule(rule: &str) -> Schedule {
 }
 
 fn times(schedule: &Schedule, created: i64, count: usize) -> Vec<i64> {
-    let first = schedule.first(created + AHEAD_MS).unwrap();
+    let first = schedule.first(created).unwrap();
     schedule.due_times(first, created).take(count).collect()
 }
 
@@ -212,7 +212,12 @@ fn missed_occurrences_follow_their_policy() {
     assert_eq!(after_outage(Missed::Skip), (vec![], next));
     let mut often = schedule("* * * * * MON");
     let held = often.first(at("01-01 00:00")).unwrap();
-    let latest = |often: &Schedule| often.on_due(held, at("12-31 00:00")).delivered.unwrap();
+    let latest = |often: &Schedule| {
+        often
+            .on_due(held.clone(), at("12-31 00:00"))
+            .delivered
+            .unwrap()
+    };
     assert_eq!(
         (latest(&often).planned, latest(&often).missed),
         (at("12-27 23:59:59"), 100)
@@ -228,23 +233,24 @@ fn missed_occurrences_follow_their_policy() {
 fn an_upsert_takes_over_the_occurrence_the_count_and_the_pause() {
     let hourly = schedule("0 * * * *");
     let first = hourly.first(at("01-01 09:10")).unwrap();
-    let held = hourly.on_due(first, first.due).next.unwrap();
-    let upsert = |new: &Schedule, held: Held, now: &str| {
-        let first = new.first(at(now) + AHEAD_MS).unwrap();
-        new.upsert(first, Some((&hourly, held)), (at(now), 0)).held
+    let held = hourly.on_due(first.clone(), first.due).next.unwrap();
+    let upsert = |new: &Schedule, held: &Held, now: &str| {
+        let first = new.first(at(now)).unwrap();
+        new.upsert(first, Some((&hourly, held.clone())), (at(now), 0))
+            .held
     };
     let same = schedule("0 0 * * * ?");
     for now in ["01-01 09:59:59", "01-01 10:59:59.900", "01-01 15:30"] {
-        assert_eq!(upsert(&same, held, now), held, "{now}");
+        assert_eq!(upsert(&same, &held, now), held, "{now}");
     }
     let moved = Held {
         due: held.due + 5,
-        ..held
+        ..held.clone()
     };
-    assert_eq!(upsert(&same, moved, "01-01 10:30"), moved);
-    let paused = hourly.pause(held, at("01-01 10:30"));
-    assert_eq!(upsert(&same, paused, "01-01 10:30"), paused);
-    let other = upsert(&schedule("30 * * * *"), paused, "01-01 10:10").state;
+    assert_eq!(upsert(&same, &moved, "01-01 10:30"), moved);
+    let paused = hourly.pause(held.clone(), at("01-01 10:30"));
+    assert_eq!(upsert(&same, &paused, "01-01 10:30"), paused);
+    let other = upsert(&schedule("30 * * * *"), &paused, "01-01 10:10").state;
     assert_eq!(
         (other.planned, other.delivered, other.is_paused),
         (at("01-01 10:30"), 1, true)
@@ -254,18 +260,18 @@ fn an_upsert_takes_over_the_occurrence_the_count_and_the_pause() {
         start: Some(at("02-01 00:00")),
         ..hourly.clone()
     };
-    let postponed = upsert(&later, held, "01-01 10:30");
+    let postponed = upsert(&later, &held, "01-01 10:30");
     assert_eq!(
         (postponed.due, postponed.state.delivered),
         (at("02-01 00:00"), 1)
     );
-    assert_eq!(upsert(&hourly, postponed, "01-01 10:30"), held);
+    assert_eq!(upsert(&hourly, &postponed, "01-01 10:30"), held);
     let once = Schedule {
         count: Some(1),
         ..hourly.clone()
     };
-    let ending = upsert(&once, held, "01-01 10:30");
-    let step = once.on_due(ending, ending.due);
+    let ending = upsert(&once, &held, "01-01 10:30");
+    let step = once.on_due(ending.clone(), ending.due);
     assert_eq!(
         (ending.due, step.delivered, step.next),
         (at("01-01 10:30"), None, None)
@@ -273,18 +279,21 @@ fn an_upsert_takes_over_the_occurrence_the_count_and_the_pause() {
 
     let again = hourly.first(ending.due).unwrap();
     assert_eq!(
-        hourly.upsert(again, Some((&once, ending)), (ending.due, 0)),
-        held.into()
+        hourly.upsert(again, Some((&once, ending.clone())), (ending.due, 0)),
+        held.clone().into()
     );
-    let waiting = upsert(&schedule("0 8-17 * * *"), held, "01-01 11:10");
+    let waiting = upsert(&schedule("0 8-17 * * *"), &held, "01-01 11:10");
     assert_eq!(waiting.due, at("01-01 11:00"));
 
-    assert_eq!(hourly.resume(paused, at("01-01 10:59:59.999")), held.into());
+    assert_eq!(
+        hourly.resume(paused.clone(), at("01-01 10:59:59.999")),
+        held.clone().into()
+    );
     assert_eq!(
         hourly.resume(paused, at("01-01 13:20")).held.due,
         at("01-01 14:00")
     );
-    let after_end = hourly.upsert(first, None, (at("01-01 09:59"), first.due));
+    let after_end = hourly.upsert(first.clone(), None, (at("01-01 09:59"), first.due));
     assert_eq!(after_end.held.due, at("01-01 11:00"));
 }
 
@@ -292,33 +301,33 @@ fn an_upsert_takes_over_the_occurrence_the_count_and_the_pause() {
 fn another_rule_neither_repeats_nor_invents_an_occurrence() {
     let hourly = schedule("0 * * * *");
     let held = hourly.first(at("01-01 09:10")).unwrap();
-    let changed = |rule: &str, held: Held, [now, after]: [&str; 2]| {
+    let changed = |rule: &str, held: &Held, [now, after]: [&str; 2]| {
         let new = schedule(rule);
         let first = new.first(at(after)).unwrap();
-        let changed = new.upsert(first, Some((&hourly, held)), (at(now), 0));
+        let changed = new.upsert(first, Some((&hourly, held.clone())), (at(now), 0));
         changed.held.due
     };
     assert_eq!(
-        changed("1-59 * * * *", held, ["01-01 10:05:30"; 2]),
-        at("01-01 10:06")
+        changed("1-59 * * * *", &held, ["01-01 09:55:30"; 2]),
+        at("01-01 09:56")
     );
     let delayed = ["01-01 09:30", "01-01 10:30"];
-    assert_eq!(changed("0 8-17 * * *", held, delayed), at("01-01 11:00"));
+    assert_eq!(changed("0 8-17 * * *", &held, delayed), at("01-01 11:00"));
     let moved = Held {
         due: at("01-01 10:30"),
-        ..held
+        ..held.clone()
     };
     assert_eq!(
-        changed("0 8-17 * * *", moved, ["01-01 10:05"; 2]),
+        changed("0 8-17 * * *", &moved, ["01-01 10:05"; 2]),
         moved.due
     );
-    let next = hourly.on_due(held, held.due).next.unwrap();
+    let next = hourly.on_due(held.clone(), held.due).next.unwrap();
     assert_eq!(
-        changed("0 */2 * * *", next, ["01-01 09:30"; 2]),
+        changed("0 */2 * * *", &next, ["01-01 09:30"; 2]),
         at("01-01 12:00")
     );
     assert_eq!(
-        changed("* * * * * *", next, ["01-01 09:59:56"; 2]),
+        changed("* * * * * *", &next, ["01-01 09:59:59"; 2]),
         at("01-01 10:00:01")
     );
 }
@@ -408,8 +417,8 @@ fn an_upsert_keeps_an_occurrence_that_waits_in_a_burst_or_for_its_jitter() {
     let (hourly, ten) = (schedule("0 * * * *"), at("01-01 10:00"));
     let held = hourly.first(ten - 1).unwrap();
     // The upsert has arrived before the burst, and gets the lock during it.
-    let (other, arrived) = (schedule("@every 1h"), ten - AHEAD_MS - 1);
-    let first = other.first(arrived + AHEAD_MS).unwrap();
+    let (other, arrived) = (schedule("@every 1h"), ten - 1);
+    let first = other.first(arrived).unwrap();
     assert_eq!(
         other
             .upsert(first, Some((&hourly, held)), (arrived, ten))

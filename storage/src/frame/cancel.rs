@@ -1,13 +1,16 @@
 //! Reads and writes CANCEL frames.
 
 use bytes::{Buf, BufMut, Bytes};
-use common::units::{DueTime, ScheduleId, TimestampMs};
+use common::units::{DueTime, Offset, ScheduleId, TimestampMs};
 
-use super::{FrameError, FrameFormat, alone, narrow, put_format, read_format};
+use super::{FrameError, FrameFormat, KIND_CANCEL, alone, narrow, put_format, read_format};
 use crate::batch::{BatchHeader, BatchView};
 
 const CANCEL_ENTRY_LEN: usize = 25;
 const CANCEL_ENTRY_LEN_1: usize = 17;
+/// The place of the flags' low byte in the body, and its bit for [`CancelFrame::undo_from`].
+const FLAGS_AT: usize = 3;
+const HAS_UNDO_FROM: u8 = 1;
 
 /// How a CANCEL frame changes a held record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,6 +41,8 @@ pub struct CancelFrame {
     pub request_id: Bytes,
     /// The changed records, in order.
     pub entries: Vec<CancelEntry>,
+    /// The oldest HOLD of the records, if an operator has cancelled them. The log is [kept](crate::log::Log::kept_for_undo) from there on for a day.
+    pub undo_from: Option<Offset>,
 }
 
 impl CancelFrame {
@@ -45,6 +50,14 @@ impl CancelFrame {
     /// does not have to read them.
     pub fn may_be(header: &BatchHeader) -> bool {
         header.is_hidden() && header.producer_id < 0 && header.last_offset_delta == 0
+    }
+
+    /// Returns [`Self::undo_from`] of a frame without reading its entries; `None` for any other frame.
+    pub(crate) fn undo_from_of(header: &BatchHeader, body: &[u8]) -> Option<Offset> {
+        let is_cancel = header.is_hidden() && body.first() == Some(&KIND_CANCEL);
+        let has_field = is_cancel && body.get(FLAGS_AT)? & HAS_UNDO_FROM != 0;
+        let field = body.last_chunk().filter(|_| has_field)?;
+        Some(Offset(i64::from_be_bytes(*field)))
     }
 
     /// Reads a CANCEL frame; `None` for any other frame.
@@ -96,6 +109,7 @@ impl CancelFrame {
         Ok(Some(Self {
             request_id,
             entries,
+            undo_from: Self::undo_from_of(&view.header, &view.records()),
         }))
     }
 
@@ -124,6 +138,10 @@ impl CancelFrame {
                 body.put_i64(due.0);
             }
             body.put_i64(new_due);
+        }
+        if let (Some(from), Some(flags)) = (self.undo_from, body.get_mut(FLAGS_AT)) {
+            *flags |= HAS_UNDO_FROM;
+            body.put_i64(from.0);
         }
         body.into()
     }

@@ -26,7 +26,7 @@ pub enum CancelTarget {
 pub enum Successor {
     /// The command is a cancel.
     None,
-    /// The successor is stored at once, or its own transaction has cancelled it.
+    /// The successor gets no key from the command: it is stored at once, is cancelled again, or is held outside transactions.
     Unheld,
     /// The record of the command is held, and gets the schedule key.
     Held {
@@ -58,7 +58,7 @@ pub enum HeldKind {
     Restart,
 }
 
-/// A cancel or a record with a schedule key in a transaction. It takes effect at the commit.
+/// A cancel, or a record with a schedule key. In a transaction, it takes effect at the commit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Command {
     /// An offset of the command's unit, which orders the commands of different transactions. It is the schedule id of a held successor.
@@ -70,6 +70,24 @@ pub struct Command {
 }
 
 impl Command {
+    /// Returns a cancel that has found no record. It only tells an undo that the record is not wanted.
+    pub fn unfound(target: &CancelTarget, offset: Offset) -> Self {
+        let named = match target {
+            CancelTarget::Id(id) => Some((*id, DueTime(NO_RECORD))),
+            CancelTarget::Key(_) => None,
+        };
+        Self {
+            offset,
+            named,
+            successor: Successor::None,
+        }
+    }
+
+    /// Returns the record that the command names, unless that was gone when the command arrived.
+    pub fn named_held(&self) -> Option<(ScheduleId, DueTime)> {
+        self.named.filter(|(_, due)| due.0 != NO_RECORD)
+    }
+
     /// Returns the schedule id of a held successor, and the due time in its HOLD.
     pub fn held_successor(&self) -> Option<(ScheduleId, DueTime)> {
         match self.successor {

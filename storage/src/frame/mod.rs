@@ -5,7 +5,8 @@
 //! 0  kind      u8   1 HOLD, 2 CANCEL, 3 FORGET, 4 COMMANDS
 //! 1  version   u8   1; of CANCEL 2; of a HOLD with an occurrence of a schedule 2, with a compressed block 3
 //! 2  flags     u16  of HOLD: bit 0, a record has a schedule key; bit 1, `answer_offset` is an offset of the log; bit 2, the last
-//!                   entries are replaced records; bit 3, the body ends with a table of blocks; else 0
+//!                   entries are replaced records; bit 3, the body ends with a table of blocks.
+//!                   Of CANCEL: bit 0, the body ends with `undo_from`. Else 0
 //! ```
 //! **HOLD** is the first frame of a unit: the frames of one produced batch, which are appended together and never split. Its batch header has the
 //! base offset, `lastOffsetDelta`, producer id, epoch, base sequence and timestamps of the produced batch. Only this header has the number of offsets
@@ -38,6 +39,7 @@
 //!  .  count             u32
 //!  .  entries, 25 bytes each: schedule_id i64 | action u8 (1 cancelled, 2 rescheduled, 3 replaced by a record of its key)
 //!       | due i64 (until then; version 1 lacks it) | new_due i64 (-1)
+//!  .  undo_from         i64, only if an operator has cancelled: the offset of the oldest HOLD of the records. Release 0.4.0 ignores it
 //! ```
 //!
 //! **FORGET** frees message ids: a later record with one of them is not a duplicate.
@@ -50,10 +52,11 @@
 //! **COMMANDS** has the cancels and schedule keys of a transaction. In the unit of a produced batch, its header is transactional and has the producer;
 //! the commands wait for the commit, and their offsets count from the frame. Before the commit marker, the broker appends them again in units
 //! `[HOLD][CANCEL][COMMANDS]` without a producer: the CANCEL drops the records that they name, and each held successor gets its key.
+//! A command outside transactions has such a settled entry in its own unit if it overtakes undecided commands, or if the unit would not show it otherwise.
 //! ```text
 //!  4  count             u32
-//!  8  entries: offset i64 | named schedule_id i64 (-1) | its due i64 (-1)
-//!       | successor u8 (0 none, 1 stored at once or cancelled, 2 held once, 3 an upsert, 4 a schedule that begins anew,
+//!  8  entries: offset i64 | named schedule_id i64 (-1) | its due i64 (-1, also if a cancel has not found that record)
+//!       | successor u8 (0 none, 1 stored at once, cancelled, or held outside transactions, 2 held once, 3 an upsert, 4 a schedule that begins anew,
 //!         5 the next record of the HOLD of this unit) | its due i64 (-1) | only of an upsert: its first planned time i64
 //!       | length u16, the schedule key (empty: a cancel by id)
 //! ```

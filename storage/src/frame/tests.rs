@@ -173,6 +173,7 @@ fn a_damaged_block_is_named() {
 #[test]
 fn a_cancel_gives_back_what_it_settles() {
     let cancel = CancelFrame {
+        undo_from: None,
         request_id: Bytes::from("r1"),
         entries: [
             CancelAction::Cancelled,

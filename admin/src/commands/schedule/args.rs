@@ -14,8 +14,15 @@ use super::{
 };
 
 /// The options of a [`Filter`] that cannot be combined with ids. `--topic` and `--partition` can: they say which partition the ids belong to.
-const FILTERS_WITHOUT_IDS: [&str; 6] =
-    ["after", "before", "key", "header", "recurring", "set_aside"];
+const FILTERS_WITHOUT_IDS: [&str; 7] = [
+    "after",
+    "before",
+    "key",
+    "header",
+    "recurring",
+    "paused",
+    "set_aside",
+];
 
 /// A command about held records and recurring schedules.
 #[derive(Debug, Subcommand)]

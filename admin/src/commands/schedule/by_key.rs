@@ -198,7 +198,10 @@ pub(super) async fn change(
             .await)
             .map(|answer| answer.into_inner().schedules),
         Change::Cancel { dry_run: false } => (client
-            .cancel_schedule(request!(CancelScheduleRequest, key))
+            .cancel_schedule(pb::CancelScheduleRequest {
+                by_operator: true,
+                ..request!(CancelScheduleRequest, key)
+            })
             .await)
             .map(|answer| answer.into_inner().schedules),
         Change::Cancel { dry_run: true } => Ok(find(&mut client, &key, 1).await?),

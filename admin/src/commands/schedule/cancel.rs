@@ -162,7 +162,7 @@ async fn by_filter(
             "this would cancel all {records} of the topic: add --all to do so, or --dry-run to count them"
         );
     }
-    let is_recurring = filter.recurring;
+    let is_recurring = filter.has_only_schedules();
     let request_id = new_request(format, &filter, dry_run);
     let filter = filter.into_message();
     let watched = (client.clone(), filter.clone());
@@ -227,6 +227,7 @@ async fn cancel_some(
         partition,
         schedule_ids: ids.to_vec(),
         request_id,
+        by_operator: true,
     };
     let answer = client.cancel_scheduled_messages(request).await;
     let outcomes = answer.map_err(grpc::to_error)?.into_inner().outcomes;

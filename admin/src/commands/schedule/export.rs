@@ -20,6 +20,7 @@ use proto::admin::v1 as pb;
 use super::{
     Client, Filter,
     digest::Digest,
+    filter::only_paused,
     place,
     progress::Progress,
     retry::call_retried,
@@ -48,6 +49,7 @@ struct Export {
 }
 
 pub(super) async fn run(channel: &Channel, filter: Filter) -> anyhow::Result<ExitCode> {
+    let is_by_time = filter.is_by_time();
     let filter = filter.into_message();
     let mut export = Export {
         client: Client::new(channel.clone()).max_decoding_message_size(usize::MAX),
@@ -61,6 +63,15 @@ pub(super) async fn run(channel: &Channel, filter: Filter) -> anyhow::Result<Exi
         read.with_context(|| format!("nothing is exported: cannot read partition {partition}"))?;
     }
     drop(progress);
+    if is_by_time {
+        let paused = export.count(only_paused(filter)).await;
+        let paused = paused.context("nothing is exported: cannot count the paused schedules")?;
+        if paused > 0 {
+            output::warn(&format!(
+                "paused schedules that are left out, because they have no due time: {paused}; export them with --paused"
+            ));
+        }
+    }
     export.print()
 }
 
@@ -92,6 +103,24 @@ impl Export {
             request.page_token = page.next_page_token;
             if request.page_token.is_empty() {
                 return Ok(());
+            }
+        }
+    }
+
+    /// Returns the number of records that match a filter.
+    async fn count(&self, filter: pb::ScheduleFilter) -> anyhow::Result<usize> {
+        let mut request = pb::ListScheduledMessagesRequest {
+            filter: Some(filter),
+            page_size: 1_000,
+            ..Default::default()
+        };
+        let mut count = 0;
+        loop {
+            let page = call_retried!(self.client, list_scheduled_messages, request).await?;
+            count += page.messages.len();
+            request.page_token = page.next_page_token;
+            if request.page_token.is_empty() {
+                return Ok(count);
             }
         }
     }

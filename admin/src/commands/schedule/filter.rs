@@ -32,6 +32,9 @@ pub struct Filter {
     /// Only schedules; without this option, a cancel by filter leaves schedules alone
     #[arg(long)]
     pub(super) recurring: bool,
+    /// Only paused schedules; they have no due time, so --after and --before never select them
+    #[arg(long, conflicts_with_all = ["after", "before", "set_aside"])]
+    paused: bool,
     /// Only records that are set aside, because they have an invalid header
     #[arg(long, conflicts_with_all = ["after", "before", "recurring"])]
     set_aside: bool,
@@ -45,11 +48,20 @@ impl Filter {
             || self.key.is_some()
             || self.header.is_some()
             || self.set_aside
+            || self.paused
+    }
+
+    pub(super) fn has_only_schedules(&self) -> bool {
+        self.recurring || self.paused
+    }
+
+    pub(super) fn is_by_time(&self) -> bool {
+        self.after.is_some() || self.before.is_some()
     }
 
     pub(super) fn into_message(self) -> pb::ScheduleFilter {
         let at = |when: When| timestamp(when.ms());
-        pb::ScheduleFilter {
+        let filter = pb::ScheduleFilter {
             recurring: self.recurring,
             topic: self.topic,
             partitions: self.partition,
@@ -63,6 +75,21 @@ impl Filter {
                 key,
                 value: Some(value.into()),
             }),
+        };
+        if self.paused {
+            only_paused(filter)
+        } else {
+            filter
         }
+    }
+}
+
+/// Returns a filter for the paused schedules that match all of `filter` but its times.
+pub(super) fn only_paused(filter: pb::ScheduleFilter) -> pb::ScheduleFilter {
+    pb::ScheduleFilter {
+        recurring: true,
+        deliver_after: Some(timestamp(DueTime::PAUSED.0)),
+        deliver_before: Some(timestamp(DueTime::PAUSED.0 + 1)),
+        ..filter
     }
 }

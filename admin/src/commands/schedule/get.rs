@@ -10,14 +10,14 @@ use serde::Serialize;
 
 use super::{
     Client,
-    shown::{base64, decoded, headers_base64, relative, text},
+    shown::{Due, base64, decoded, headers_base64, text},
 };
 
 #[derive(Serialize)]
 pub(super) struct Full {
     name: String,
     due: String,
-    due_ms: i64,
+    due_ms: Option<i64>,
     due_in: String,
     created: String,
     key: Option<String>,
@@ -34,15 +34,15 @@ pub(super) struct Full {
 impl Full {
     pub(super) fn new(format: Format, message: pb::ScheduledMessage) -> Self {
         let message = decoded(message);
-        let due_ms = millis(message.deliver_time.as_ref());
+        let due = Due::of(&message);
         let headers = message.headers.iter().map(|header| {
             let value = header.value.as_deref().map_or_else(|| "-".to_owned(), text);
             format!("{}={value}", header.key)
         });
         Self {
-            due: output::local_time(due_ms),
-            due_ms,
-            due_in: relative(due_ms),
+            due: due.at,
+            due_ms: due.ms,
+            due_in: due.relative,
             created: output::local_time(millis(message.create_time.as_ref())),
             key: message.key.as_deref().map(text),
             value: message.value.as_deref().map(text),

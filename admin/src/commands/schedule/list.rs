@@ -5,7 +5,6 @@ use std::process::ExitCode;
 use admin_client::{
     grpc::{self, Channel},
     record_headers::{REPEAT, SCHEDULE_KEY},
-    time::millis,
 };
 use output::Format;
 use proto::admin::v1 as pb;
@@ -15,7 +14,7 @@ use super::{
     Client, Filter,
     progress::Progress,
     search::{Listed, search},
-    shown::{base64, decoded, relative, short, text},
+    shown::{Due, base64, decoded, short, text},
 };
 use crate::commands::record_content::{ContentFilter, check_complete};
 
@@ -135,14 +134,15 @@ pub(super) async fn run(
         .messages
         .into_iter()
         .map(decoded)
-        .map(|message| Row {
+        .map(|message| (Due::of(&message), message))
+        .map(|(due, message)| Row {
             partition: message.partition,
             schedule_id: message.schedule_id,
             schedule_key: schedule_key(&message).map(text),
             schedule_key_base64: base64(format, schedule_key(&message)),
-            due: output::local_time(millis(message.deliver_time.as_ref())),
-            due_ms: (!format.is_for_people()).then(|| millis(message.deliver_time.as_ref())),
-            due_in: relative(millis(message.deliver_time.as_ref())),
+            due: due.at,
+            due_ms: due.ms.filter(|_| !format.is_for_people()),
+            due_in: due.relative,
             key: message.key.as_deref().map(|key| short(format, key)),
             value_bytes: message.value_bytes,
             value: message.value.as_deref().map(|value| short(format, value)),

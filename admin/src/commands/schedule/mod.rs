@@ -73,7 +73,7 @@ pub(super) async fn run(
             limit,
             held_twice,
             content,
-        } if (filter.recurring || held_twice) && content.matcher()?.is_none() => {
+        } if (filter.has_only_schedules() || held_twice) && content.matcher()?.is_none() => {
             by_key::list(client, format, filter.into_message(), (limit, held_twice)).await
         }
         ScheduleCommand::List {

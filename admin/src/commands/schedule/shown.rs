@@ -1,6 +1,7 @@
 //! Formats times, keys and values of held records.
 
-use admin_client::time::{self, spoken};
+use admin_client::time::{self, millis, spoken};
+use common::units::DueTime;
 use output::{Format, record};
 use proto::admin::v1 as pb;
 
@@ -14,6 +15,25 @@ pub(super) fn relative(ms: i64) -> String {
     let left = ms.saturating_sub(time::now_ms());
     let shown = spoken(left.saturating_abs());
     if left < 0 { format!("-{shown}") } else { shown }
+}
+
+/// The due time of a held record, as commands show it.
+pub(super) struct Due {
+    pub(super) at: String,
+    /// Milliseconds since the epoch; `None` for a paused schedule.
+    pub(super) ms: Option<i64>,
+    pub(super) relative: String,
+}
+
+impl Due {
+    pub(super) fn of(message: &pb::ScheduledMessage) -> Self {
+        let ms = Some(millis(message.deliver_time.as_ref())).filter(|ms| *ms != DueTime::PAUSED.0);
+        Self {
+            at: ms.map_or_else(|| "paused".to_owned(), output::local_time),
+            ms,
+            relative: ms.map_or_default(relative),
+        }
+    }
 }
 
 /// Returns a record whose key and value are JSON, if the registry has their schemas.

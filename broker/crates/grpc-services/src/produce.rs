@@ -7,8 +7,9 @@ use data_plane::{
     api::{self, error_code::Kafka, produce::OwnBatch},
 };
 use kafka_compat::{
-    protocol::messages::produce_response::PartitionProduceResponse, record_headers::SCHEDULE_KEY,
-    records::HeldBatch,
+    protocol::messages::produce_response::PartitionProduceResponse,
+    record_headers::SCHEDULE_KEY,
+    records::{HeldBatch, Upsert},
 };
 use metadata::Topic;
 use proto::{admin::v1 as pb, time::timestamp};
@@ -77,10 +78,17 @@ fn batch(broker: &Broker, record: &Record, places_keyless: bool) -> OwnBatch {
     }
 }
 
+fn first_of_new_key(upsert: &Upsert, now_ms: i64) -> recurrence::Held {
+    let since_start = upsert.schedule.first_since_start(&upsert.first, now_ms);
+    since_start.unwrap_or_else(|| upsert.first.clone())
+}
+
 /// Returns the times at which the record of a batch is delivered.
 fn due_times(held: &HeldBatch, now_ms: i64) -> Vec<i64> {
     if let Some(upsert) = held.upserts.first() {
-        let times = upsert.schedule.due_times(upsert.first, now_ms);
+        let times = upsert
+            .schedule
+            .due_times(first_of_new_key(upsert, now_ms), now_ms);
         return times.take(DRY_RUN_TIMES).collect();
     }
     held.holds.iter().map(|(hold, _)| hold.due.0).collect()
@@ -104,9 +112,11 @@ pub(super) async fn respond(
             let of_record = refusal.record_errors.first().map(|(_, why)| why);
             kafka::error_status(error, Some(of_record.unwrap_or(&refusal.message)))
         })?;
+        let now = broker.now().0;
         let upsert = checked.held.as_ref().and_then(|held| held.upserts.first());
-        let ended = upsert.is_some_and(|upsert| upsert.schedule.has_ended(upsert.first.state));
-        let times = checked.held.map(|held| due_times(&held, broker.now().0));
+        let ended =
+            upsert.is_some_and(|it| it.schedule.has_ended(&first_of_new_key(it, now).state));
+        let times = checked.held.map(|held| due_times(&held, now));
         return Ok(pb::ProduceRecordResponse {
             partition,
             offset: 0,

@@ -92,7 +92,7 @@ async fn end_pause(broker: &Broker) {
 async fn on_disk(broker: &Arc<Broker>, work: impl FnOnce(&Broker) + Send + 'static) {
     let broker = Arc::clone(broker);
     let task = move || {
-        broker.registry.free_preallocated();
+        broker.registry.free_spare_space();
         work(&broker);
         return_unused_memory();
     };

@@ -6,15 +6,17 @@ use std::{collections::BTreeSet, ops::Range, sync::Arc, time::Duration};
 use common::units::{DueTime, Offset, ScheduleId, TimestampMs};
 use scheduler::{TimerEntry, TimerKey};
 use storage::{
-    frame::{CancelAction, CancelEntry, CancelFrame},
+    frame::{CancelAction, CancelEntry, CancelFrame, CancelTarget, Command, CommandsFrame},
     log::{Frame, Log, Unit},
 };
 
 use crate::{
-    Partition,
+    AppendedUnit, Partition,
     held::{
         HeldError, HeldState,
-        change_request::{Change, ChangeRequest, ChangeResult, Outcome, PreparedChange},
+        batch_changes::may_have_existed,
+        change_request::{Canceller, Change, ChangeRequest, ChangeResult, Outcome, PreparedChange},
+        own_unit::OwnUnit,
         settled::{self, Settled},
     },
     held_log,
@@ -30,8 +32,9 @@ const COMMIT_TIMEOUT: Duration = Duration::from_secs(30);
 impl Partition {
     /// Cancels held records. Returns an outcome for each, in the given order. A request that is repeated with its id gets the result of the first
     /// one.
-    pub async fn cancel(
+    pub async fn cancel_by(
         self: &Arc<Self>,
+        canceller: Canceller,
         ids: &[ScheduleId],
         request_id: &[u8],
         now: TimestampMs,
@@ -41,7 +44,9 @@ impl Partition {
             expected: None,
             request_id,
         };
-        let outcomes = self.change_all(ids, request, now).await?;
+        let outcomes = self
+            .change_all(ids, (request, Some(canceller)), now)
+            .await?;
         let unfound = outcomes.iter().filter(|outcome| **outcome != Outcome::Done);
         self.metrics.without_effect(unfound.count() as u64, 0);
         Ok(outcomes)
@@ -67,6 +72,7 @@ impl Partition {
                 step.sort_unstable();
                 let change = PreparedChange {
                     due_in: Some(&due_in),
+                    canceller: Some(Canceller::Operator),
                     ..PreparedChange::new(request, step)
                 };
                 result.extend(&partition.change_in_steps(&change, now)?);
@@ -87,7 +93,8 @@ impl Partition {
         Ok(cancelled)
     }
 
-    /// Reschedules a held record to another time, which may be the current one.
+    /// Reschedules a held record to another time, which may be the current one. Fails with [`HeldError::KeyUndecided`] while the command of a
+    /// transaction names the record: its commit would erase the change.
     pub async fn reschedule(
         self: &Arc<Self>,
         id: ScheduleId,
@@ -108,14 +115,14 @@ impl Partition {
                 return Ok(Outcome::Done);
             }
         }
-        let outcomes = self.change_all(&[id], request, now).await?;
+        let outcomes = self.change_all(&[id], (request, None), now).await?;
         Ok(outcomes.first().copied().unwrap_or(Outcome::NotFound))
     }
 
     async fn change_all(
         self: &Arc<Self>,
         ids: &[ScheduleId],
-        request: ChangeRequest<'_>,
+        (request, canceller): (ChangeRequest<'_>, Option<Canceller>),
         now: TimestampMs,
     ) -> Result<Vec<Outcome>, HeldError> {
         let all_ids = ids.to_vec();
@@ -128,7 +135,11 @@ impl Partition {
                 request_id: &request_id,
             };
             let (records, redirected) = partition.held.due_times_of_originals(&all_ids)?;
-            let result = partition.change_in_steps(&PreparedChange::new(request, &records), now)?;
+            let prepared = PreparedChange {
+                canceller,
+                ..PreparedChange::new(request, &records)
+            };
+            let result = partition.change_in_steps(&prepared, now)?;
             let settled = all_outcomes(&partition.log, &records, &result, change, &request_id)?;
             Ok((settled, redirected))
         });
@@ -201,6 +212,7 @@ impl Partition {
             records,
             fingerprint,
             due_in,
+            canceller,
         } = *change;
         let next = records.get(done..).unwrap_or_default();
         let next = next.get(..RECORDS_PER_LOCK).unwrap_or(next);
@@ -219,7 +231,7 @@ impl Partition {
                 }));
             }
         }
-        let mut found = Vec::new();
+        let (mut found, mut unfound) = (Vec::new(), Vec::new());
         let mut result = ChangeResult::default();
         for (id, hold_due) in next {
             let located = held.locate(*id, *hold_due, &places)?;
@@ -227,9 +239,13 @@ impl Partition {
                 if held.is_in_hand(*id) {
                     return Ok(None);
                 }
+                unfound.push(CancelTarget::Id(*id));
                 result.outcomes.push(None);
                 continue;
             };
+            if request.change != Change::Cancel && held.is_named(*id) {
+                return Err(HeldError::KeyUndecided);
+            }
             let due = entry.key.due;
             if request.expected.is_some_and(|expected| expected != due)
                 || due_in.is_some_and(|span| !span.contains(&due))
@@ -245,7 +261,15 @@ impl Partition {
             return Err(HeldError::TooManyMoved);
         }
         if !found.is_empty() {
-            result.committed_at = self.append_cancel(&mut held, &found, request, now)?;
+            let appended = self.append_cancel(&mut held, &found, (request, canceller), now)?;
+            result.committed_at = appended.committed_at.offset;
+        } else if request.change != Change::Cancel && !unfound.is_empty() {
+            // The request may be repeated for the record that its schedule key has now.
+            return Ok(Some(result));
+        }
+        if canceller == Some(Canceller::Program) {
+            let end = self.append_cancel_commands(&mut held, unfound, None, now)?;
+            result.committed_at = result.committed_at.max(end);
         }
         let requests = &mut held.requests;
         if done == 0 {
@@ -258,13 +282,45 @@ impl Partition {
         Ok(Some(result))
     }
 
-    fn append_cancel(
+    /// Appends cancels as settled commands, which overtake the undecided ones of their targets. `cancel` is the unit that has dropped their
+    /// records, if they had any. Returns the log end that must be committed.
+    pub(crate) fn append_cancel_commands(
+        &self,
+        held: &mut HeldState,
+        mut targets: Vec<CancelTarget>,
+        cancel: Option<Offset>,
+        now: TimestampMs,
+    ) -> Result<Offset, HeldError> {
+        let log_end = self.offsets().log_end;
+        targets.retain(|target| may_have_existed(target, log_end));
+        if targets.is_empty() {
+            return Ok(Offset(0));
+        }
+        let entries = targets.into_iter().map(|target| {
+            let command = Command::unfound(&target, cancel.unwrap_or(log_end));
+            (target, command)
+        });
+        let commands = CommandsFrame {
+            entries: entries.collect(),
+        };
+        let mut unit = OwnUnit::default();
+        unit.settle(&commands, Vec::new(), now);
+        let appended = self.append_unit(held, unit, None, now);
+        let appended = appended.map_err(HeldError::Append)?;
+        self.overtake_commands(held, &commands);
+        Ok(appended.committed_at.offset)
+    }
+
+    /// Appends the CANCEL frame that changes these records, and changes their timers.
+    pub(crate) fn append_cancel(
         &self,
         held: &mut HeldState,
         found: &[TimerEntry],
-        request: ChangeRequest<'_>,
+        (request, canceller): (ChangeRequest<'_>, Option<Canceller>),
         now: TimestampMs,
-    ) -> Result<Offset, HeldError> {
+    ) -> Result<AppendedUnit, HeldError> {
+        let of_users = || found.iter().filter(|entry| !entry.key.is_bookkeeping());
+        let oldest_hold = of_users().map(|entry| entry.place.hold).min();
         let action = match request.change {
             Change::Cancel => CancelAction::Cancelled,
             Change::MoveTo(due) | Change::Now(due) => CancelAction::Rescheduled(due),
@@ -277,6 +333,7 @@ impl Partition {
         let frame = CancelFrame {
             request_id: request.request_id.to_vec().into(),
             entries: entries.collect(),
+            undo_from: oldest_hold.filter(|_| canceller == Some(Canceller::Operator)),
         };
         let (header, body) = frame.into_frame(now);
         let unit = Unit {
@@ -285,14 +342,14 @@ impl Partition {
         let appended = self.append_own(unit, now).map_err(HeldError::Append)?;
         held.change(found, request.change);
         let change = if request.change == Change::Cancel {
-            self.metrics.cancelled(found.len());
+            self.metrics.cancelled(of_users().count());
             "cancelled"
         } else {
             self.metrics.rescheduled(found.len());
             "rescheduled"
         };
         held_log::log(&self.topic, self.key.index, found, change);
-        Ok(appended.committed_at.offset)
+        Ok(appended)
     }
 }
 

@@ -1,14 +1,15 @@
-//! Upserts, pauses, resumes, triggers and cancels the held record of a schedule key. Each change is one unit in the log.
+//! Upserts, pauses, resumes, triggers and cancels the held record of a schedule key.
 
 use bytes::Bytes;
 use common::{
     blocking,
-    units::{DueTime, TimestampMs},
+    units::{DueTime, Offset, TimestampMs},
 };
 use kafka_compat::record_headers::{OCCURRENCE_AT, OCCURRENCE_OF};
+use recurrence::Changed;
 use scheduler::TimerEntry;
 use storage::{
-    frame::{CancelAction, FrameError},
+    frame::{CancelAction, CancelTarget, FrameError},
     log::AppendError,
     record::{Record, RecordError, RecordRef},
 };
@@ -19,9 +20,10 @@ use crate::{
     held::{
         HeldError, HeldState,
         accept::Accepted,
-        change_request::Change,
+        change_request::{Canceller, Change, ChangeRequest},
+        check_decided,
         own_unit::{OwnUnit, encoded},
-        read::HeldRecord,
+        read::{HeldRecord, Loader},
     },
 };
 
@@ -34,8 +36,8 @@ pub enum KeyChange {
     Resume,
     /// Delivers a one-time copy now.
     Trigger,
-    /// Drops the record.
-    Cancel,
+    /// Drops the record, and those that open transactions hold under the key.
+    Cancel(Canceller),
     /// Plans the held occurrence again with the zone data of this node.
     Replan,
 }
@@ -69,64 +71,95 @@ impl Partition {
 
     /// Changes the held record of a schedule key. Returns the record as it was before; `None` if there is none. The caller tells the fire
     /// loop, and waits for [`Self::confirm_changes`]. Blocks on the disk.
+    ///
+    /// # Errors
+    /// [`HeldError::KeyUndecided`] if the commit of a transaction would erase the change. A cancel never gets it.
     pub fn change_by_key(
         &self,
         key: &Bytes,
         change: KeyChange,
-        request_id: &[u8],
         now: TimestampMs,
     ) -> Result<Option<HeldRecord>, HeldError> {
-        let (mut state, found) = self.held.lock_key(key)?;
-        let Some((timer, record)) = found else {
+        if let KeyChange::Cancel(canceller) = change {
+            return self.cancel_by_key(key, (canceller, b""), &|_| true, now);
+        }
+        let (mut state, timer) = self.held.lock_key(key)?;
+        check_decided(&state, key, timer.as_ref())?;
+        let record = timer.map(|timer| Loader::new(&self.held).read(&timer));
+        let Some((timer, record)) = timer.zip(record.transpose()?.flatten()) else {
             return Ok(None);
         };
-        let damaged = |_: RecordError| {
-            let index = timer.place.index as usize;
-            HeldError::Frame(timer.place.hold, FrameError::Entry(index))
-        };
-        let (mut unit, mut missed) = (OwnUnit::default(), 0);
-        unit.request_id = Bytes::copy_from_slice(request_id);
-        if change == KeyChange::Cancel {
-            unit.cancel(&timer, CancelAction::Cancelled);
-        } else {
-            let recurring = record.recurring(&self.config().zones);
-            let recurring = recurring.map_err(|why| HeldError::Rule(why.to_string()))?;
-            let (schedule, held) = recurring.ok_or(HeldError::NotRecurring)?;
-            if schedule.has_ended(held.state) {
-                return Ok(None);
-            }
-            let next = match change {
-                KeyChange::Pause => schedule.pause(held, now.0),
-                KeyChange::Resume => {
-                    let resumed = schedule.resume(held, now.0);
-                    missed = resumed.missed;
-                    resumed.held
-                }
-                KeyChange::Replan => schedule.replan(held, now.0),
-                KeyChange::Trigger | KeyChange::Cancel => held,
-            };
-            if change == KeyChange::Trigger {
+        let recurring = record.recurring(&self.config().zones);
+        let recurring = recurring.map_err(|why| HeldError::Rule(why.to_string()))?;
+        let (schedule, held) = recurring.ok_or(HeldError::NotRecurring)?;
+        if schedule.has_ended(&held.state) {
+            return Ok(None);
+        }
+        let mut unit = OwnUnit::default();
+        let next: Changed = match change {
+            KeyChange::Pause => schedule.pause(held.clone(), now.0).into(),
+            KeyChange::Resume => schedule.resume(held.clone(), now.0),
+            KeyChange::Replan => schedule.replan(held.clone(), now.0).into(),
+            KeyChange::Trigger | KeyChange::Cancel(_) => {
                 let copy = encoded(&one_time_copy(&record.record, key, now));
                 unit.hold(copy, None, (DueTime(now.0), record.created));
-            } else if next == held {
+                (self.append_unit(&mut state, unit, None, now)).map_err(HeldError::Append)?;
                 return Ok(Some(record));
-            } else {
-                let bytes = encoded(&record.record);
-                let stored = RecordRef::read(&bytes).map_err(damaged)?;
-                unit.hold_occurrence(&stored, key, next).map_err(damaged)?;
-                unit.cancel(&timer, CancelAction::Replaced);
+            }
+        };
+        if next.held != held {
+            let damaged = |_: RecordError| {
+                let index = timer.place.index as usize;
+                HeldError::Frame(timer.place.hold, FrameError::Entry(index))
+            };
+            let bytes = encoded(&record.record);
+            let stored = RecordRef::read(&bytes).map_err(damaged)?;
+            (unit.hold_occurrence(&stored, key, &next.held)).map_err(damaged)?;
+            unit.cancel(&timer, CancelAction::Replaced);
+            (self.append_unit(&mut state, unit, None, now)).map_err(HeldError::Append)?;
+            state.change(&[timer], Change::Cancel);
+            self.metrics.dropped(0, next.missed);
+        }
+        Ok(Some(record))
+    }
+
+    /// Cancels the records of a key that fit, like a transaction that has just committed: also those of open transactions. Returns the decided
+    /// record, or else the newest undecided one. Blocks on the disk.
+    pub fn cancel_by_key(
+        &self,
+        key: &Bytes,
+        (canceller, request_id): (Canceller, &[u8]),
+        fits: &dyn Fn(&HeldRecord) -> bool,
+        now: TimestampMs,
+    ) -> Result<Option<HeldRecord>, HeldError> {
+        let (mut state, decided) = self.held.lock_key(key)?;
+        let target = CancelTarget::Key(key.clone());
+        let undecided = state.undecided_under(&target, Offset(i64::MAX));
+        let (mut dropped, mut shown) = (Vec::new(), None);
+        for timer in undecided.iter().chain(&decided) {
+            if let Some(record) = Loader::new(&self.held).read(timer)?.filter(fits) {
+                dropped.push(*timer);
+                shown = Some(record);
             }
         }
-        let appended = self.append_unit(&mut state, unit, None, now);
-        appended.map_err(HeldError::Append)?;
-        if change != KeyChange::Trigger {
-            state.change(&[timer], Change::Cancel);
+        dropped.sort_unstable_by_key(|timer| timer.key.id);
+        let mut cancel = None;
+        if !dropped.is_empty() {
+            let request = ChangeRequest {
+                change: Change::Cancel,
+                expected: None,
+                request_id,
+            };
+            let appended =
+                self.append_cancel(&mut state, &dropped, (request, Some(canceller)), now)?;
+            cancel = Some(appended.unit_base);
         }
-        if change == KeyChange::Cancel && !timer.key.is_bookkeeping() {
-            self.metrics.cancelled(1);
+        // An undecided command that is not overtaken drops nothing more. Its commit only tells an undo that the record is not wanted.
+        let overtakes = !undecided.is_empty() && undecided.iter().all(|it| dropped.contains(it));
+        if overtakes || cancel.is_none() && canceller == Canceller::Program {
+            self.append_cancel_commands(&mut state, vec![target], cancel, now)?;
         }
-        self.metrics.dropped(0, missed);
-        Ok(Some(record))
+        Ok(shown)
     }
 }
 

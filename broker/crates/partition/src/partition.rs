@@ -4,6 +4,7 @@ mod append;
 mod markers;
 
 use std::{
+    cell::Cell,
     io,
     sync::{
         Arc,
@@ -227,7 +228,7 @@ impl Partition {
 
     /// Returns whether the partition delivers no held records.
     pub fn is_paused(&self) -> bool {
-        self.max_deliveries() == Some(0)
+        self.config.read().is_paused()
     }
 
     /// Returns the current offsets of the log.
@@ -273,6 +274,7 @@ impl Partition {
     }
 
     fn retain_by(&self, rules: &RetentionRules, now_ms: i64) -> io::Result<Retained> {
+        let pin = Cell::new(None);
         // The removed segments may have frames that settled records. Without a new checkpoint, the next start would take these records for held.
         let oldest_needed = || {
             // The index does not take these ids, even if their transaction ends during the flush.
@@ -287,9 +289,12 @@ impl Partition {
                 Flushed::Failed | Flushed::All => {}
             }
             let hold = self.held.checkpoint_for_removal(TimestampMs(now_ms))?;
-            Ok(hold.into_iter().chain(open_id).min())
+            pin.set(hold.into_iter().chain(open_id).min());
+            Ok((pin.get().into_iter().chain(self.log.kept_for_undo(now_ms))).min())
         };
-        let retained = self.log.retain(rules, now_ms, &oldest_needed)?;
+        let mut retained = self.log.retain(rules, now_ms, &oldest_needed)?;
+        // The segments that only an undo needs go by themselves.
+        (retained.pinned).retain(|segment| pin.get().is_some_and(|pin| segment.end > pin));
         self.pinned_bytes
             .store(retained.pinned_bytes(), Ordering::Relaxed);
         Ok(retained)

@@ -32,7 +32,11 @@ use tempfile::TempDir;
 use crate::{
     AppendedUnit, DedupState, Once, Partition, TopicConfig,
     firing::fire_loop::{FireHandle, FireLoop},
-    held::{HeldRecords, accept, key_index::KeyIndex},
+    held::{
+        HeldError, HeldRecords, accept,
+        change_request::{Canceller, Outcome},
+        key_index::KeyIndex,
+    },
     message_ids::{MessageIdIndex, RecentIds},
 };
 
@@ -273,7 +277,7 @@ impl World {
             aliases: [].into(),
             arrival: kafka_compat::record_headers::Arrival::at(now.0),
             max_delay_ms: 3_660 * DAY,
-            keeps_overdue_commands: false,
+            keeps_commands: false,
             held_overdue: records::HeldOverdue::default(),
             schedules: Some(records::ScheduleRules::of_only_partition(
                 recurrence::Zones::bundled(),
@@ -417,5 +421,17 @@ impl World {
 
     pub fn now(&self) -> TimestampMs {
         scheduler::Clock::wall(&*self.clock)
+    }
+}
+
+impl Partition {
+    /// Cancels held records as an application does.
+    pub async fn cancel(
+        self: &Arc<Self>,
+        ids: &[common::units::ScheduleId],
+        request_id: &[u8],
+        now: TimestampMs,
+    ) -> Result<Vec<Outcome>, HeldError> {
+        (self.cancel_by(Canceller::Program, ids, request_id, now)).await
     }
 }

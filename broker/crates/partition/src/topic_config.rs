@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use common::record_defaults::RecordDefaults;
+use common::{record_defaults::RecordDefaults, units::DueTime};
 use kafka_compat::{
     compress::Codec,
     record_headers::{Arrival, HeaderRules},
@@ -144,8 +144,11 @@ impl TopicConfig {
             aliases: Arc::default(),
             arrival: Arrival::at(now_ms),
             max_delay_ms,
-            keeps_overdue_commands: true,
-            held_overdue: HeldOverdue::default(),
+            keeps_commands: true,
+            held_overdue: HeldOverdue {
+                from: self.is_paused().then_some(DueTime(i64::MIN)),
+                unfired: Vec::new(),
+            },
             schedules: None,
             log_append_time: self.log_append_time,
             timestamp_before_max_ms: self.timestamp_before_max_ms.saturating_add(moved_ms),
@@ -153,6 +156,11 @@ impl TopicConfig {
             keys_of: self.compaction.map(|_| format!("{topic}-{index}")),
             codec: self.codec,
         }
+    }
+
+    /// Returns whether the topic delivers no held records.
+    pub fn is_paused(&self) -> bool {
+        self.max_deliveries == Some(0)
     }
 
     /// Returns the settings of the log.

@@ -38,6 +38,7 @@ fn cancel(schedule: Offset) -> (BatchHeader, Bytes) {
         action: CancelAction::Cancelled,
     };
     let frame = CancelFrame {
+        undo_from: None,
         request_id: Bytes::new(),
         entries: vec![entry],
     };

@@ -14,7 +14,7 @@ use super::{
 };
 use crate::{
     batch::{ATTR_DELETE_HORIZON, ATTR_TRANSACTIONAL, BatchHeader, BatchView, build_batch},
-    frame::{Command, CommandsFrame, HoldFrame, Holds, UnitHead},
+    frame::{CancelTarget, Command, CommandsFrame, HoldFrame, Holds, UnitHead},
     log::{ReadError, ScanItem, state::producers::Producers},
     record::RecordRef,
 };
@@ -221,11 +221,16 @@ impl Cleaner<'_> {
         out.put(&frames)
     }
 
-    /// Returns whether a frame is a COMMANDS frame that gives no held record its key. Its transaction has ended, as all in a pass have.
+    /// Returns whether a frame is a COMMANDS frame that nothing needs: it gives no held record its key. Its transaction has ended, as all in a pass have.
     fn has_useless_commands(&self, frame: &BatchView) -> Result<bool, ReadError> {
         let Some(commands) = CommandsFrame::parse(frame).map_err(io::Error::other)? else {
             return Ok(false);
         };
+        // A cancel by id stays like a CANCEL, since an undo must find it as long as it finds the record.
+        let is_by_id = |(target, _): &(_, _)| matches!(target, CancelTarget::Id(_));
+        if !frame.header.is_transactional() && commands.entries.iter().any(is_by_id) {
+            return Ok(false);
+        }
         let commands = commands.entries.iter().map(|(_, command)| command);
         let held: Vec<_> = commands.filter_map(Command::held_successor).collect();
         Ok(frame.header.is_transactional() || !self.hooks.is_any_held(&held)?)

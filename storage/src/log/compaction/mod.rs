@@ -13,6 +13,7 @@
 //!   `delete.retention.ms` after the first pass that found nothing else left of its transaction.
 //! - *Kept whole*: CANCELs, HOLDs with a record that is still held, and FIREs of other records of such a HOLD. All other HOLDs keep only
 //!   their offsets. Hidden frames never enter the map. If a FIRE is kept whole, the tombstones of its keys are kept, too.
+//! - *Undo*: for a day after an operator's cancel, a pass stops at the HOLD of the oldest cancelled record.
 //! - *Replicas*: a tombstone, marker or FIRE stays until all replicas have it, since they may have the records that it settles.
 //! - *A producer's last batch*: if its records are removed, a HOLD without entries keeps its header, so that the producer's sequences continue
 //!   (KIP-98).
@@ -159,6 +160,7 @@ impl Log {
         let committed = self.committed().high_watermark;
         let undecided = self.writer().state.producers.transactions.first_undecided();
         let committed = undecided.map_or(committed, |first| first.offset.min(committed));
+        let end = (self.kept_for_undo(now_ms)).map_or(committed, |kept| kept.min(committed));
         let segments = Arc::clone(&self.segments.read());
         let mut closed = Vec::new();
         for pair in segments.windows(2) {
@@ -167,7 +169,7 @@ impl Log {
             let age = now_ms.saturating_sub(youngest);
             let is_young = rules.min_lag_ms > 0 && age < rules.min_lag_ms;
             let is_new = now_ms.saturating_sub(next.created_ms) < rules.min_closed_ms;
-            if next.first_offset > committed || is_young || is_new || self.lacks_fire(segment) {
+            if next.first_offset > end || is_young || is_new || self.lacks_fire(segment) {
                 break;
             }
             closed.push((Arc::clone(segment), next.first_offset));

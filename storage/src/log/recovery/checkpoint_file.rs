@@ -14,7 +14,7 @@ use crate::{
     log::{
         offsets::Committed,
         segment::{index::SegmentIndex, manifest::Manifest, open::Segment},
-        state::{leader_epochs::LeaderEpochs, producers::Producers},
+        state::{leader_epochs::LeaderEpochs, producers::Producers, undoable::Undoable},
     },
     sealed,
 };
@@ -42,6 +42,9 @@ pub(crate) struct Checkpoint {
     /// No FORGET frame lies between this offset and `log_end`. Releases of level 1 leave it out.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) forgets_end: Option<i64>,
+    /// The recent cancels of operators below `log_end`.
+    #[serde(default, skip_serializing_if = "Undoable::is_empty")]
+    pub(super) undoable: Undoable,
 }
 
 fn may_have() -> bool {
@@ -121,6 +124,7 @@ pub(crate) struct Captured {
     pub(super) appended_ms: i64,
     pub(super) message_ids: bool,
     pub(super) forgets_end: Offset,
+    pub(super) undoable: Undoable,
     /// Bytes between the last checkpoint and this state.
     pub(super) bytes: u64,
 }

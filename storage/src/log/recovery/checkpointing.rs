@@ -95,6 +95,7 @@ impl Log {
             // It is set before the first record with a message id is appended.
             message_ids: self.may_have_message_ids(),
             forgets_end: writer.state.forgets_end,
+            undoable: writer.state.undoable,
             bytes,
         }))
     }
@@ -145,6 +146,7 @@ impl Log {
             appended_ms: Some(captured.appended_ms),
             message_ids: captured.message_ids,
             forgets_end: Some(captured.forgets_end.0),
+            undoable: captured.undoable,
         };
         let meta = self.dir.join("meta");
         checkpoint_file::write(&*self.disk, &meta, &at, &captured.producers)?;

@@ -277,6 +277,7 @@ pub(super) fn read_segments(
             producers: start.producers,
             epochs: start.at.leader_epochs,
             forgets_end: Offset(start.at.forgets_end.unwrap_or(start.at.log_end)),
+            undoable: start.at.undoable,
         };
         recovered.no_ids_below = (!start.at.message_ids).then_some(Offset(start.at.log_end));
         trusted = start.at.position;

@@ -27,6 +27,7 @@ use super::{
     error::ReadError,
     log::{DeletedFile, Log, Status},
     segment::{SEGMENT_HEADER_LEN, file_name, first_offset_of, open::Segment, roll::UNFINISHED},
+    state::undoable::Undoable,
 };
 use crate::{checkpoint, disk::Disk};
 
@@ -181,6 +182,17 @@ impl Log {
         self.move_start(start, deleted_to);
         self.remove(removed, rules.file_delete_delay_ms, now_ms)?;
         Ok(retained)
+    }
+
+    /// Returns the first offset that the undo of an operator's recent cancel needs. Compaction ends there, and the caller of [`Self::retain`] must
+    /// keep it.
+    pub fn kept_for_undo(&self, now_ms: i64) -> Option<Offset> {
+        self.writer().state.undoable.first_needed(now_ms)
+    }
+
+    /// Lets retention and compaction remove the records of [`Self::kept_for_undo`].
+    pub fn give_up_undo(&self) {
+        self.writer().state.undoable = Undoable::default();
     }
 
     /// Removes the files of removed segments whose delay is over from the disk.

@@ -7,6 +7,7 @@ pub(super) mod leader_epochs;
 pub(super) mod message_ids;
 pub(super) mod producers;
 pub(super) mod transactions;
+pub(super) mod undoable;
 
 use bytes::Bytes;
 use common::units::{LeaderEpoch, Offset};
@@ -15,6 +16,7 @@ use self::{
     leader_epochs::LeaderEpochs,
     producers::Producers,
     transactions::{AbortedTransaction, TransactionStart},
+    undoable::Undoable,
 };
 use super::segment::index::SegmentIndex;
 use crate::{batch::BatchHeader, control::Marker, frame};
@@ -30,6 +32,7 @@ pub(super) struct LogState {
     pub(super) epochs: LeaderEpochs,
     /// No FORGET frame was ever appended from this offset on.
     pub(super) forgets_end: Offset,
+    pub(super) undoable: Undoable,
 }
 
 impl LogState {
@@ -83,6 +86,9 @@ impl LogState {
         self.log_end = Offset(first.last_offset() + 1);
         if frame::ForgetFrame::is_one(first, first_body) {
             self.forgets_end = self.log_end;
+        }
+        if let Some(from) = frame::CancelFrame::undo_from_of(first, first_body) {
+            self.undoable.add(from, first.max_timestamp);
         }
     }
 }

@@ -209,6 +209,7 @@ fn held(original: BatchHeader, values: &[&str], held: &[i32], cancel: Option<Sch
 
 fn cancel_frame(id: ScheduleId, original: BatchHeader) -> Frame {
     let body = CancelFrame {
+        undo_from: None,
         request_id: Bytes::from_static(b"r"),
         entries: vec![CancelEntry {
             id,

@@ -1,9 +1,10 @@
 //! Decides which records are forwarded, to which topic and partition.
 
 use admin_client::record_headers::{
-    DELIVER_AFTER, DELIVER_AT, DELIVER_SPREAD, Header, PULLED_FROM, SCHEDULE_ID, SCHEDULER_EPOCH,
-    SCHEDULER_TARGET_KEY, SCHEDULER_TARGET_TOPIC, TARGET_TOPIC,
+    APPLIED, DELIVER_AFTER, DELIVER_AT, DELIVER_SPREAD, Header, PULLED_FROM, SCHEDULE_ID,
+    SCHEDULER_EPOCH, SCHEDULER_TARGET_KEY, SCHEDULER_TARGET_TOPIC, TARGET_TOPIC,
 };
+use common::applied;
 
 use super::progress;
 
@@ -19,7 +20,7 @@ const INTERNAL_TOPICS: [&str; 3] = [
 pub struct Routing {
     /// The text before the names of source topics.
     pub prefix: String,
-    /// Whether ordinary records are forwarded, too, and not only those with a delivery time.
+    /// Whether ordinary records are forwarded, too, and not only timers.
     pub all_records: bool,
     /// Whether the user has chosen a partitioner, so that the key always decides.
     pub has_partitioner: bool,
@@ -73,20 +74,21 @@ impl Routing {
         default: &'a str,
         headers: impl IntoIterator<Item = Header<'a>>,
     ) -> Route<'a> {
-        let mut has_delivery_time = false;
+        let mut is_timer = false;
         let (mut target, mut key) = (None, None);
         for (name, value) in headers {
             match std::str::from_utf8(name).unwrap_or_default() {
-                SCHEDULE_ID => has_delivery_time = true,
+                SCHEDULE_ID => is_timer = true,
+                APPLIED => is_timer |= applied::was_timer(value),
                 // The record was already due when it was produced, so that the node did not hold it.
-                name if self.sets_due_time(name) => has_delivery_time |= value.is_some(),
+                name if self.sets_due_time(name) => is_timer |= value.is_some(),
                 // The last one counts, as for all headers of ChronosDB.
                 TARGET_TOPIC | SCHEDULER_TARGET_TOPIC => target = value.or(target),
                 SCHEDULER_TARGET_KEY => key = value.or(key),
                 _ => {}
             }
         }
-        if !has_delivery_time && !self.all_records {
+        if !is_timer && !self.all_records {
             return Route::Skip;
         }
         let topic = match target.map(std::str::from_utf8) {
@@ -187,6 +189,9 @@ mod tests {
         assert_eq!(routing.route("t", delivered), Route::To("t", None));
         assert_eq!(routing.route("t", headers(&[("a", None)])), Route::Skip);
         assert_eq!(routing.route("t", []), Route::Skip);
+        let stored = |applied| routing.route("t", headers(&[(APPLIED, Some(applied))]));
+        assert_eq!(stored("ie3069283h00000000"), Route::To("t", None));
+        assert_eq!(stored("ie3069283"), Route::Skip);
     }
 
     #[test]

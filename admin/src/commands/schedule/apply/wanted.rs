@@ -79,7 +79,7 @@ impl Wanted {
         let schedule_key = Bytes::copy_from_slice(key);
         let recurrence = recurrence(&timer)?;
         let has_used_count = record.delivered > Some(0) && recurrence.count > 0;
-        let progress = if timer.has_state() && record.deliver_time.is_none() {
+        let progress = if timer.has_ended {
             Progress::Ended
         } else if record.paused == Some(true)
             || has_used_count

@@ -44,6 +44,8 @@ pub(crate) struct Timer {
     pub(crate) record: pb::ImportedRecord,
     /// Whether the file has the record key, which can be null.
     pub(crate) has_key_field: bool,
+    /// Whether the line is that of an exported schedule that has ended.
+    pub(crate) has_ended: bool,
     pub(crate) origin: Origin,
 }
 
@@ -85,6 +87,7 @@ impl Timer {
                 delivered: fields.parse(Field::Delivered, number)?,
             },
             has_key_field,
+            has_ended: fields.parse(Field::Ended, flag)? == Some(true),
             origin: Origin {
                 topic_id: fields.word(Field::TopicId).map(str::to_owned),
                 partition_count: fields.parse(Field::PartitionCount, number)?,
@@ -92,7 +95,7 @@ impl Timer {
                 schedule_id: fields.parse(Field::ScheduleId, number)?,
             },
         };
-        if fields.parse(Field::Ended, flag)? == Some(true) && !timer.has_state() {
+        if timer.has_ended && !timer.has_state() {
             return Err("only an exported schedule can be ended; leave the line out".to_owned());
         }
         // In an export, these headers have acted, and the due time has the result.

@@ -111,6 +111,7 @@ mod tests {
                     ..Default::default()
                 },
                 has_key_field: false,
+                has_ended: false,
                 origin: Origin {
                     topic_id: Some("t".into()),
                     partition_count: Some(1),

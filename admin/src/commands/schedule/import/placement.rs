@@ -217,6 +217,7 @@ mod tests {
                     schedule_id: Some(number),
                 },
                 has_key_field: true,
+                has_ended: false,
                 record: pb::ImportedRecord::default(),
             };
             timer.record.key = Some(key.into());

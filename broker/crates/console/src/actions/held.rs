@@ -96,6 +96,7 @@ async fn cancel_each(
                 partition: *partition,
                 schedule_ids: ids.to_vec(),
                 request_id: format!("{request_id}/{part}"),
+                by_operator: true,
             };
             let response = api
                 .schedule()

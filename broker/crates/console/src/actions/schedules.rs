@@ -96,12 +96,13 @@ pub(super) async fn change(visit: &Visit, change: Change) -> Result<Plan> {
         &format!("{verb} the schedule"),
         async move {
             macro_rules! call {
-                ($method:ident, $request:ident) => {
+                ($method:ident, $request:ident $(, $field:ident: $value:expr)?) => {
                     client
                         .$method(pb::$request {
                             topic,
                             schedule_key,
                             partitions,
+                            $($field: $value,)?
                         })
                         .await?
                         .into_inner()
@@ -122,7 +123,7 @@ pub(super) async fn change(visit: &Visit, change: Change) -> Result<Plan> {
                     Done::new("A copy of the record is due now."),
                 ),
                 Change::Cancel => (
-                    call!(cancel_schedule, CancelScheduleRequest),
+                    call!(cancel_schedule, CancelScheduleRequest, by_operator: true),
                     Done::new("The schedule is cancelled.").on(list.clone()),
                 ),
             };

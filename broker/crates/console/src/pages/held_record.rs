@@ -1,7 +1,8 @@
 //! One held record, with its countdown and its history.
 
-use common::headers::{
-    DELIVER_AFTER, DELIVER_AT, DELIVER_BY, DELIVER_SPREAD, REPEAT_STATE, SCHEDULE_KEY,
+use common::{
+    headers::{DELIVER_AFTER, DELIVER_AT, DELIVER_BY, DELIVER_SPREAD, REPEAT_STATE, SCHEDULE_KEY},
+    units::DueTime,
 };
 use maud::{Markup, html};
 use output::time::{When, spoken};
@@ -17,9 +18,6 @@ use crate::{
         payload::{self, preview},
     },
 };
-
-/// The due time of a paused schedule: the start of the year 9000.
-const PAUSED_DUE: i64 = 221_845_392_000_000;
 
 pub(crate) fn link(record: &pb::ScheduledMessage) -> Link {
     address(
@@ -57,7 +55,7 @@ pub(crate) fn repeats(record: &pb::ScheduledMessage) -> bool {
 }
 
 pub(crate) fn is_paused(record: &pb::ScheduledMessage) -> bool {
-    millis(record.deliver_time.as_ref()) == PAUSED_DUE && repeats(record)
+    millis(record.deliver_time.as_ref()) == DueTime::PAUSED.0 && repeats(record)
 }
 
 fn place(visit: &Visit) -> Result<(String, i32, i64)> {

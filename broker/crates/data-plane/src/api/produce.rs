@@ -7,8 +7,8 @@
 //! - v8 adds errors of single records (KIP-467). v10 adds hints at new leaders (KIP-951), which a single node does not need. v13 has topic
 //!   ids instead of names (KIP-516).
 //! - A record whose message id is already in the log is left out, and acknowledged as if it had been appended (see [`partition::message_ids`]).
-//! - A batch waits for an open transaction that has one of its message ids or schedule keys. If the client leaves meanwhile, the batch and the later
-//!   requests of its connection are dropped: they would undo what the client has sent since.
+//! - A request waits, at most for its timeout, for an open transaction that has one of its message ids. If the client leaves meanwhile, or has no
+//!   sequences and the wait fails, the connection is closed. Its later requests are dropped, so that they neither overtake the batch nor act late.
 //! - A batch is refused if one of its schedule keys, cancels or message ids could miss its record in another partition (see [`crate::key_placements`]).
 //! - A client can ask for the effect of each record (see [`common::effect`]).
 //! - A batch of a transaction is appended when the coordinator knows that the partition is part of the transaction. The client has added
@@ -40,7 +40,7 @@ use kafka_compat::{
     service::Reply,
 };
 use metadata::{Image, Topic};
-use partition::{AppendedUnit, Partition};
+use partition::{AppendedUnit, Partition, ProduceError};
 use security::acl::{Operation, Resource};
 use storage::{
     batch::BatchHeader,
@@ -108,6 +108,13 @@ pub(super) async fn handle(
             (refused, parts)
         }
     };
+    if refused.is_none()
+        && wait_for_ids(shared, caller, &image, &request)
+            .await
+            .is_err()
+    {
+        return Reply::Close;
+    }
     let mut topics = Vec::with_capacity(request.topic_data.len());
     for data in request.topic_data {
         let topic = lookup::topic(
@@ -122,6 +129,7 @@ pub(super) async fn handle(
         }
         let mut outcomes = Vec::with_capacity(data.partition_data.len());
         for partition in last_of_each(data.partition_data) {
+            let lacks_sequences = lacks_sequences(&partition);
             let outcome = match (refused, topic) {
                 (Some(code), _) => Outcome::with_message(partition.index, &whole(code)),
                 (None, Err(code)) => Outcome::error(partition.index, code),
@@ -131,7 +139,7 @@ pub(super) async fn handle(
                 },
             };
             if outcome.answer.error_code == Kafka::RequestTimedOut.code()
-                && caller.hung_up().is_cancelled()
+                && (lacks_sequences || caller.hung_up().is_cancelled())
             {
                 return Reply::Close;
             }
@@ -139,7 +147,15 @@ pub(super) async fn handle(
         }
         topics.push((data.name, data.topic_id, outcomes));
     }
+    reply(acks, timeout, topics)
+}
 
+/// Returns the reply to a request whose batches are appended or refused.
+fn reply(
+    acks: i16,
+    timeout: Duration,
+    mut topics: Vec<(TopicName, TopicId, Vec<Outcome>)>,
+) -> Reply {
     if acks == 0 {
         let failed = topics
             .iter()
@@ -173,6 +189,40 @@ pub(super) async fn handle(
         response(responses)
     };
     Reply::Later(answered.boxed())
+}
+
+fn lacks_sequences(data: &PartitionProduceData) -> bool {
+    let header = (data.records.as_ref()).and_then(|records| BatchHeader::parse(records).ok());
+    header.is_some_and(|header| !header.has_producer_id())
+}
+
+/// Waits for the message ids of a request with several batches, before the first one is appended. A producer without sequences sends the whole request
+/// again if the wait is too long, and would double the appended batches.
+async fn wait_for_ids(
+    shared: append::Request<'_>,
+    caller: &Caller,
+    image: &Image,
+    request: &ProduceRequest,
+) -> Result<(), ProduceError> {
+    let batches = request
+        .topic_data
+        .iter()
+        .flat_map(|data| &data.partition_data);
+    let mut must_check = batches.clone().nth(1).is_some() && batches.clone().any(lacks_sequences);
+    // During a wait, a transaction can take the id of a batch that was checked.
+    while std::mem::take(&mut must_check) {
+        for data in &request.topic_data {
+            let by_id = shared.version >= 13;
+            let access = (caller, Operation::Write);
+            let Ok(topic) = lookup::topic(image, access, &data.name, data.topic_id, by_id) else {
+                continue;
+            };
+            for batch in &data.partition_data {
+                must_check |= append::wait_for_ids(shared, topic, batch).await?;
+            }
+        }
+    }
+    Ok(())
 }
 
 /// Returns the result of a batch whose transaction cannot write to its partition.

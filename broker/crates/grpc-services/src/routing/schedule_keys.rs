@@ -20,7 +20,7 @@ use crate::{
     names::parse_scheduled_message,
     schedule::{
         KeyPosition, history, placement,
-        record_name::{NamesRecord, only_name},
+        record_name::{NamesRecord, Searches, only_name},
     },
 };
 
@@ -49,19 +49,22 @@ impl Cluster {
             }
             Err(status) => return response::<Q::Response>(Err(status)),
         };
-        let mut attempts = self.attempts();
+        let (mut attempts, mut searches) = (self.attempts(), Searches::default());
         loop {
             let image = attempts.image();
             let moved = self
                 .move_by_key(call.path(), &mut request, &search, &image)
                 .await;
+            if searches.again(&mut request, &moved) {
+                continue;
+            }
             if !moved.as_ref().is_err_and(is_not_leader) || !attempts.again().await {
                 return response(moved);
             }
         }
     }
 
-    /// Searches only once, so that a repeated attempt does not move the next occurrence of a schedule.
+    /// Searches only if the request has no name yet, so that a repeated attempt does not move the next occurrence of a schedule.
     async fn move_by_key<Q: NamesRecord>(
         &self,
         path: &str,

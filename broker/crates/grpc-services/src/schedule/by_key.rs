@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use common::{effect::Effect, record_defaults::schedule_key_of};
+use common::{effect::Effect, record_defaults::schedule_key_of, units::TimestampMs};
 use data_plane::{Broker, api::error_code::Kafka};
 use futures::future::join_all;
 use kafka_compat::record_headers::{ChronosHeaders, ID_LEN_MAX};
@@ -11,10 +11,12 @@ use partition::{
     KeyChange, Partition,
     held::{
         HeldError,
+        change_request::Canceller,
         read::{HeldRecord, Loader},
     },
 };
 use proto::admin::v1 as pb;
+use scheduler::ENDED;
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
@@ -125,7 +127,7 @@ pub(super) async fn change(
     let mut found = Vec::new();
     let mut has_one_time = false;
     for partition in &partitions {
-        match change_in(broker, partition, &key, change, (&Bytes::new(), None)).await? {
+        match change_in(broker, partition, &key, change).await? {
             Ok(held) => found.extend(held.map(|held| to_message(partition, &held, None))),
             // Another partition may have a schedule with the same key.
             Err(HeldError::NotRecurring) => has_one_time = true,
@@ -148,31 +150,23 @@ pub(super) async fn change(
     Ok(found)
 }
 
-/// Changes the held record of a key in one partition, after the transactions that have commands for it, if it then fits the filter. Returns
-/// the record as it was before.
+/// Changes the held record of a key in one partition. Returns the record as it was before.
 async fn change_in(
     broker: &Broker,
     partition: &Arc<Partition>,
     key: &Bytes,
     change: KeyChange,
-    (label, filter): (&Bytes, Option<Arc<Filter>>),
 ) -> Result<Result<Option<HeldRecord>, HeldError>, Status> {
-    let key = key.clone();
-    let label = label.clone();
-    let clock = Arc::clone(&broker.clock);
-    let fire = broker.fire.clone();
-    markers::when_decided(partition, move |partition| {
-        if let Some(filter) = &filter {
-            let held = Loader::new(partition.held()).load_by_key(&key)?;
-            if !held.is_some_and(|held| filter.fits(&held)) {
-                return Ok(None);
+    markers::when_decided(partition, || {
+        let (partition, key) = (Arc::clone(partition), key.clone());
+        let (fire, now) = (broker.fire.clone(), broker.clock.earliest());
+        blocking(move || {
+            let held = partition.change_by_key(&key, change, now);
+            if matches!(held, Ok(Some(_))) {
+                fire.watch(&partition);
             }
-        }
-        let held = partition.change_by_key(&key, change, &label, clock.earliest())?;
-        if held.is_some() {
-            fire.watch(partition);
-        }
-        Ok(held)
+            Ok(held)
+        })
     })
     .await
 }
@@ -188,31 +182,21 @@ pub(super) async fn cancel_matching(
     // The work ends with the call, for example after Ctrl-C.
     let ended = CancellationToken::new();
     let _call = ended.clone().drop_guard();
-    let request_id = label.clone();
     let scan = blocking(move || {
         let mut counts = pb::BatchCancelScheduledMessagesResponse::default();
-        let mut undecided = Vec::new();
         for partition in of.partitions.iter().take_while(|_| !ended.is_cancelled()) {
             partition.held().for_each_schedule(&mut |held| {
                 let key = held.schedule_key().filter(|_| of.fits(&held));
                 counts.matched += i64::from(key.is_some());
                 if let Some(key) = key.filter(|_| !dry_run) {
-                    match partition.change_by_key(key, KeyChange::Cancel, &request_id, now) {
-                        Err(HeldError::KeyUndecided) => {
-                            undecided.push((Arc::clone(partition), Bytes::copy_from_slice(key)));
-                        }
-                        cancelled => counts.cancelled += i64::from(cancelled?.is_some()),
-                    }
+                    counts.cancelled += cancel_in(partition, key, (&of, &label), now)?;
                 }
                 Ok(!ended.is_cancelled())
             })?;
         }
-        Ok((counts, undecided))
+        Ok(counts)
     });
-    let (mut counts, undecided) = scan.await?;
-    for (partition, key) in undecided {
-        counts.cancelled += i64::from(cancel_in(broker, &partition, &key, &label, &filter).await?);
-    }
+    let counts = scan.await?;
     confirm(&filter.partitions).await?;
     Ok(counts)
 }
@@ -224,10 +208,14 @@ pub(super) async fn cancel_if_matching(
     label: Bytes,
     key: &Bytes,
 ) -> Result<pb::BatchCancelScheduledMessagesResponse, Status> {
-    let mut cancelled = 0;
-    for partition in &filter.partitions {
-        cancelled += i64::from(cancel_in(broker, partition, key, &label, &filter).await?);
-    }
+    let (now, of, key) = (broker.now(), Arc::clone(&filter), key.clone());
+    let cancel = blocking(move || {
+        let partitions = of.partitions.iter();
+        partitions
+            .map(|partition| cancel_in(partition, &key, (&of, &label), now))
+            .sum()
+    });
+    let cancelled = cancel.await?;
     confirm(&filter.partitions).await?;
     Ok(pb::BatchCancelScheduledMessagesResponse {
         matched: cancelled,
@@ -236,17 +224,16 @@ pub(super) async fn cancel_if_matching(
     })
 }
 
-/// Cancels the record of a key if it fits the filter. Returns whether it has done that.
-async fn cancel_in(
-    broker: &Broker,
-    partition: &Arc<Partition>,
+/// Cancels the records of a key that fit a filter. Returns 1 if there was one, and else 0. Blocks on the disk.
+fn cancel_in(
+    partition: &Partition,
     key: &Bytes,
-    label: &Bytes,
-    filter: &Arc<Filter>,
-) -> Result<bool, Status> {
-    let filtered = (label, Some(Arc::clone(filter)));
-    let cancelled = change_in(broker, partition, key, KeyChange::Cancel, filtered).await?;
-    Ok(cancelled.map_err(|error| held_status(&error))?.is_some())
+    (filter, label): (&Filter, &[u8]),
+    now: TimestampMs,
+) -> Result<i64, HeldError> {
+    let fits = |held: &HeldRecord| filter.fits(held) && !ENDED.contains(&held.due);
+    let cancelled = partition.cancel_by_key(key, (Canceller::Operator, label), &fits, now)?;
+    Ok(cancelled.is_some().into())
 }
 
 async fn confirm(partitions: &[Arc<Partition>]) -> Result<(), Status> {

@@ -183,9 +183,7 @@ pub(super) async fn counts_now(
         let (mut pending, mut next) = (0, None::<DueTime>);
         for partition in partitions {
             pending += partition.held().size().records;
-            let found = partition
-                .held()
-                .list(TimerKey::FIRST, DueTime(i64::MAX), 1)?;
+            let found = partition.held().list(TimerKey::FIRST, DueTime::PAUSED, 1)?;
             let due = found.first().map(|entry| entry.key.due);
             next = [next, due].into_iter().flatten().min();
         }

@@ -18,6 +18,8 @@ pub(super) struct Filter {
     pub(super) after: DueTime,
     pub(super) before: DueTime,
     pub(super) is_recurring: bool,
+    /// A paused schedule has no due time, so a filter by time does not match it.
+    has_paused: bool,
     content: Wanted,
     /// The name of a header that must be null. A replay takes any value for it; a cancel must not.
     null_header: Option<String>,
@@ -47,6 +49,7 @@ impl Filter {
             after: DueTime(after.unwrap_or(0)),
             before: DueTime(before.unwrap_or(i64::MAX)),
             is_recurring: filter.recurring,
+            has_paused: after.or(before).is_none() || after == Some(DueTime::PAUSED.0),
             null_header: (header.clone()).and_then(|(name, value)| value.is_none().then_some(name)),
             content: Wanted {
                 key: filter.key.clone().map(Vec::from),
@@ -76,6 +79,7 @@ impl Filter {
 
     pub(super) fn fits(&self, held: &HeldRecord) -> bool {
         (self.after..self.before).contains(&held.due)
+            && (self.has_paused || held.due != DueTime::PAUSED)
             && (!self.is_recurring || held.repeats())
             && self.fits_content(&held.record)
     }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use common::units::ScheduleId;
+use common::units::{DueTime, ScheduleId};
 use data_plane::Broker;
 use partition::{
     Partition,
@@ -135,7 +135,7 @@ fn to_proto(partition: i32, event: Event) -> pb::ScheduleEvent {
     });
     match event.kind {
         EventKind::Held(due) | EventKind::Moved(due) | EventKind::Resumed(due) => {
-            message.deliver_time = Some(timestamp(due.0));
+            message.deliver_time = (due != DueTime::PAUSED).then(|| timestamp(due.0));
         }
         EventKind::SetAside(reason) => message.set_aside_reason = reason,
         EventKind::Cancelled(request_id) => message.request_id = request_id,

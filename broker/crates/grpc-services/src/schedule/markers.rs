@@ -17,7 +17,6 @@ use partition::{Partition, held::HeldError};
 use tokio::time::{Instant, timeout, timeout_at};
 use tonic::Status;
 
-use super::blocking::blocking;
 use crate::errors::unavailable;
 
 const MARKERS_TIMEOUT: Duration = Duration::from_secs(8);
@@ -60,19 +59,17 @@ pub(super) async fn wait(broker: &Broker, partitions: &[Arc<Partition>]) -> Resu
     })
 }
 
-/// Repeats a change of a schedule key until no open transaction has a command for the key. Fails if one still has after a while.
-pub(super) async fn when_decided<T: Send + 'static>(
-    partition: &Arc<Partition>,
-    change: impl Fn(&Arc<Partition>) -> Result<T, HeldError> + Clone + Send + 'static,
+/// Repeats a change of a held record until no open transaction has a command for it. Fails if one still has after a while.
+pub(super) async fn when_decided<T, F: Future<Output = Result<Result<T, HeldError>, Status>>>(
+    partition: &Partition,
+    change: impl Fn() -> F,
 ) -> Result<Result<T, HeldError>, Status> {
     let deadline = Instant::now() + MARKERS_TIMEOUT;
     loop {
-        let ended = partition.transaction_ended();
-        let change = change.clone();
-        let changed = Arc::clone(partition);
-        let result = blocking(move || Ok(change(&changed))).await?;
+        let decided = partition.decided();
+        let result = change().await?;
         if !matches!(result, Err(HeldError::KeyUndecided))
-            || timeout_at(deadline, ended).await.is_err()
+            || timeout_at(deadline, decided).await.is_err()
         {
             return Ok(result);
         }

@@ -26,7 +26,7 @@ use futures::{Stream, StreamExt};
 use kafka_compat::record_headers::{DELIVER_BY, SCHEDULE_KEY};
 use partition::KeyChange;
 use partition::held::{
-    change_request::{Change, Outcome},
+    change_request::{Canceller, Change, Outcome},
     firing_order::Position,
     read::Held,
 };
@@ -185,7 +185,9 @@ impl ScheduleService for Service {
             .copied()
             .map(ScheduleId)
             .collect();
-        let outcomes = partition.cancel(&ids, request_id, self.now()).await;
+        let outcomes =
+            partition.cancel_by(canceller(request.by_operator), &ids, request_id, self.now());
+        let outcomes = outcomes.await;
         let outcomes = outcomes.map_err(|e| held_status(&e))?;
         let outcome = |(id, outcome): (&i64, Outcome)| {
             let (result, delivered_offset) = match outcome {
@@ -209,15 +211,13 @@ impl ScheduleService for Service {
         &self,
         request: Request<pb::RescheduleScheduledMessageRequest>,
     ) -> Result<Response<pb::RescheduleScheduledMessageResponse>, Status> {
-        let request = self.with_name(request.into_inner()).await?;
+        let mut request = request.into_inner();
         let to = request.deliver_time.as_ref();
         let to = to.ok_or_else(|| invalid("deliver_time", "this field is required"))?;
         let due = DueTime(to_wall_ms("deliver_time", to)?);
         let expected = request.expected_deliver_time.as_ref();
         let expected = optional_wall_ms("expected_deliver_time", expected)?.map(DueTime);
-        let to = Change::MoveTo(due);
-        self.move_to(&request.name, to, expected, &request.request_id)
-            .await?;
+        (self.move_record(&mut request, Change::MoveTo(due), expected)).await?;
         Ok(Response::new(pb::RescheduleScheduledMessageResponse {
             deliver_time: Some(timestamp(due.0)),
             name: request.name,
@@ -228,10 +228,9 @@ impl ScheduleService for Service {
         &self,
         request: Request<pb::DeliverScheduledMessageNowRequest>,
     ) -> Result<Response<pb::DeliverScheduledMessageNowResponse>, Status> {
-        let request = self.with_name(request.into_inner()).await?;
+        let mut request = request.into_inner();
         let due = DueTime(self.now().0);
-        self.move_to(&request.name, Change::Now(due), None, &request.request_id)
-            .await?;
+        (self.move_record(&mut request, Change::Now(due), None)).await?;
         Ok(Response::new(pb::DeliverScheduledMessageNowResponse {
             deliver_time: Some(timestamp(due.0)),
             name: request.name,
@@ -397,7 +396,7 @@ impl ScheduleService for Service {
         let schedules = by_key::change(
             &self.broker,
             (r.topic, r.schedule_key, r.partitions),
-            KeyChange::Cancel,
+            KeyChange::Cancel(canceller(r.by_operator)),
         )
         .await?;
         Ok(Response::new(pb::CancelScheduleResponse { schedules }))
@@ -410,6 +409,14 @@ impl ScheduleService for Service {
         let (zones, now) = (self.broker.config.get().zones.clone(), self.now());
         let preview = move || recurrence::preview(request.into_inner(), &zones, now);
         Ok(Response::new(super::run_blocking(preview).await??))
+    }
+}
+
+fn canceller(by_operator: bool) -> Canceller {
+    if by_operator {
+        Canceller::Operator
+    } else {
+        Canceller::Program
     }
 }
 

@@ -3,6 +3,7 @@
 use std::{collections::HashMap, sync::Arc};
 
 use common::units::DueTime;
+use futures::TryFutureExt;
 use kafka_compat::record_headers::{ChronosHeaders, DELIVER_BY};
 use partition::held::{
     HeldError,
@@ -14,8 +15,8 @@ use tonic::{Code, Status};
 use super::{
     Service, already_delivered,
     blocking::blocking,
-    by_key, not_found,
-    record_name::{NamesRecord, only_name},
+    by_key, markers, not_found,
+    record_name::{NamesRecord, Searches, only_name},
 };
 use crate::{
     errors::{self, held_status, invalid, status},
@@ -27,15 +28,28 @@ use crate::{
 const CLOCK_SKEW_MAX_MS: i64 = 60_000;
 
 impl Service {
-    /// Replaces the schedule key of a request by the name of its record. In a cluster, the node that got the call has done that.
-    pub(super) async fn with_name<Q: NamesRecord>(&self, mut request: Q) -> Result<Q, Status> {
-        if let Some(search) = request.take_search()? {
-            *request.name() = only_name(by_key::get(&self.broker, search).await?)?;
+    /// Moves the record that a request names, and puts its name into the request. In a cluster, the node that got the call has replaced a schedule
+    /// key by that name.
+    pub(super) async fn move_record(
+        &self,
+        request: &mut impl NamesRecord,
+        change: Change,
+        expected: Option<DueTime>,
+    ) -> Result<(), Status> {
+        let (search, mut searches) = (request.take_search()?, Searches::default());
+        loop {
+            if let Some(search) = search.clone() {
+                *request.name() = only_name(by_key::get(&self.broker, search).await?)?;
+            }
+            let name = request.name().clone();
+            let moved = (self.move_to(&name, change, expected, request.request_id())).await;
+            if search.is_none() || !searches.again(request, &moved) {
+                return moved;
+            }
         }
-        Ok(request)
     }
 
-    pub(super) async fn move_to(
+    async fn move_to(
         &self,
         name: &str,
         mut change: Change,
@@ -81,21 +95,23 @@ impl Service {
                 return Err(invalid("deliver_time", why));
             }
         }
-        let fire = self.broker.fire.clone();
-        // A task of its own notifies the fire loop of the appended change even if the client goes away.
-        let moved = tokio::spawn(async move {
-            let request = ChangeRequest {
-                change,
-                expected,
-                request_id: &request_id,
-            };
-            let moved = partition.reschedule(id, request, now).await;
-            fire.watch(&partition);
-            moved
-        });
-        let moved = moved
-            .await
-            .map_err(|_stopping| held_status(&HeldError::Closed))?;
+        let reschedule = || {
+            let (partition, request_id) = (Arc::clone(&partition), request_id.clone());
+            let (fire, now) = (self.broker.fire.clone(), self.now());
+            // A task of its own notifies the fire loop of the appended change even if the client goes away.
+            let moved = tokio::spawn(async move {
+                let request = ChangeRequest {
+                    change,
+                    expected,
+                    request_id: &request_id,
+                };
+                let moved = partition.reschedule(id, request, now).await;
+                fire.watch(&partition);
+                moved
+            });
+            moved.map_err(|_stopping| held_status(&HeldError::Closed))
+        };
+        let moved = markers::when_decided(&partition, reschedule).await?;
         match moved.map_err(|e| held_status(&e))? {
             Outcome::Done => Ok(()),
             Outcome::AlreadyFired(offset) => Err(already_delivered(name, offset.0)),

@@ -16,6 +16,9 @@ pub(crate) trait NamesRecord: Message + Default + Clone + 'static {
     /// Returns the name of the record; empty until a key is resolved.
     fn name(&mut self) -> &mut String;
 
+    /// Returns the id of the request; empty if it has none.
+    fn request_id(&self) -> &str;
+
     /// Removes the fields of a schedule key. Returns the request that searches for it; `None` if the request has a name.
     fn take_search(&mut self) -> Result<Option<pb::GetScheduleRequest>, Status>;
 }
@@ -27,6 +30,10 @@ macro_rules! names_record {
 
             fn name(&mut self) -> &mut String {
                 &mut self.name
+            }
+
+            fn request_id(&self) -> &str {
+                &self.request_id
             }
 
             fn take_search(&mut self) -> Result<Option<pb::GetScheduleRequest>, Status> {
@@ -52,6 +59,27 @@ names_record!(
     RescheduleScheduledMessageRequest => RescheduleScheduledMessageResponse,
     DeliverScheduledMessageNowRequest => DeliverScheduledMessageNowResponse
 );
+
+/// Decides whether a request with a schedule key searches again. A record that is not found may have been replaced, most likely by the commit for
+/// which the request has waited.
+#[derive(Debug, Default)]
+pub(crate) struct Searches(usize);
+
+impl Searches {
+    /// Returns whether the request is repeated after this result. If so, removes the name that the last search has found.
+    pub(crate) fn again<T>(
+        &mut self,
+        request: &mut impl NamesRecord,
+        result: &Result<T, Status>,
+    ) -> bool {
+        const SEARCHES_MAX: usize = 3;
+        let is_gone = result
+            .as_ref()
+            .is_err_and(|status| status.code() == Code::NotFound);
+        self.0 += usize::from(is_gone);
+        is_gone && self.0 < SEARCHES_MAX && !take(request.name()).is_empty()
+    }
+}
 
 /// Returns the name of the only record that a search for a key has found.
 pub(crate) fn only_name(found: Vec<pb::Schedule>) -> Result<String, Status> {

@@ -8,7 +8,7 @@ use kafka_compat::record_headers::{
 };
 use partition::{Partition, held::read::HeldRecord};
 use proto::admin::v1 as pb;
-use recurrence::{AHEAD_MS, Schedule, Zones};
+use recurrence::{Schedule, Zones};
 use storage::record::Header;
 use tonic::Status;
 
@@ -73,7 +73,8 @@ pub(super) fn preview(
     let schedule = ChronosHeaders::of(&headers)
         .schedule(zones)
         .map_err(refused)?;
-    let first = first_occurrence(&schedule, created + AHEAD_MS, created).map_err(refused)?;
+    let first = first_occurrence(&schedule, created, created).map_err(refused)?;
+    let first = schedule.first_since_start(&first, created).unwrap_or(first);
     let times = schedule.due_times(first, created).take(limit);
     Ok(pb::PreviewScheduleResponse {
         next_times: times.map(timestamp).collect(),
@@ -109,7 +110,7 @@ pub(super) fn to_message(
             .extend(details.map(|_| timestamp(held.due.0))),
         Ok(Some((schedule, occurrence))) => {
             shown.recurrence = Some(with_limits(&headers, &schedule));
-            shown.ended = schedule.has_ended(occurrence.state);
+            shown.ended = schedule.has_ended(&occurrence.state);
             shown.paused = occurrence.state.is_paused && !shown.ended;
             shown.delivered = to_i64(occurrence.state.delivered);
             if let Some((now, limit)) = details {

@@ -54,9 +54,9 @@ fn replan(
         }
         if let (Ok(Some((schedule, held))), Some(key)) =
             (record.recurring(zones), record.schedule_key())
-            && schedule.replan(held, 0) != held
+            && schedule.replan(held.clone(), 0) != held
         {
-            match partition.change_by_key(key, KeyChange::Replan, b"", registry.now()) {
+            match partition.change_by_key(key, KeyChange::Replan, registry.now()) {
                 Ok(_) | Err(HeldError::NotRecurring) => changed += 1,
                 Err(error) => return Err(error),
             }

@@ -169,12 +169,12 @@ impl Fire {
                 body.keep_headers(&record, true).map_err(damaged)?;
                 if let Some(next) = step.next {
                     self.own
-                        .hold_occurrence(&record, key, next)
+                        .hold_occurrence(&record, key, &next)
                         .map_err(damaged)?;
                 }
                 let ended = step.ended.filter(|_| rules.remembers_ended);
                 if let Some(state) = ended {
-                    let held = self.own.hold_ended(&record, key, (state, rules.now));
+                    let held = self.own.hold_ended(&record, key, (&state, rules.now));
                     held.map_err(damaged)?;
                 }
                 match step.delivered {

@@ -1,5 +1,5 @@
 //! Turns a checked batch into a unit. A batch that holds and cancels nothing is appended as received. Another batch is split into a HOLD
-//! frame, a CANCEL frame, in a transaction a COMMANDS frame, and a DATA frame with the other records.
+//! frame, a CANCEL frame, a COMMANDS frame, and a DATA frame with the other records.
 
 use std::collections::HashMap;
 
@@ -66,6 +66,8 @@ pub struct Accepted {
     pub keys: Vec<Bytes>,
     /// The schedule keys of the records that are stored at once.
     pub(super) stored_keys: Vec<Bytes>,
+    /// The schedule keys of the held records that a later record of the batch has cancelled.
+    pub(super) cancelled_keys: Vec<Bytes>,
     /// The held records that are recurring schedules.
     pub upserts: Vec<Upsert>,
     /// The offset for the producer's response if the batch has only duplicates, and their originals lie one after another. It is that of
@@ -163,12 +165,12 @@ impl Accepted {
         };
         for upsert in &self.upserts {
             let (held, at) = (plan(upsert), upsert.offset_delta);
-            if upsert.schedule.has_ended(held.state) {
+            if upsert.schedule.has_ended(&held.state) {
                 self.report.set_effect(at, Effect::Ended);
             }
             if held != upsert.first {
                 let record = RecordRef::read(holds.record(at).unwrap_or_default())?;
-                let encoded = with_state(&record, held.state, |_| true)?;
+                let encoded = with_state(&record, &held.state, |_| true)?;
                 holds.replace(at, DueTime(held.due), &encoded);
             }
         }
@@ -207,9 +209,14 @@ impl Accepted {
                 let cancel = CancelFrame {
                     request_id: Bytes::new(),
                     entries: cancelled,
+                    undo_from: None,
                 };
                 let commands = (!commands.entries.is_empty()).then(|| {
-                    let (header, body) = commands.undecided(&original, now);
+                    let (header, body) = if original.is_transactional() {
+                        commands.undecided(&original, now)
+                    } else {
+                        commands.settled(now)
+                    };
                     Frame { header, body }
                 });
                 let rest = commands.into_iter().chain(rest);
@@ -267,6 +274,7 @@ pub fn accept(checked: Checked) -> Accepted {
             cancels: Vec::new(),
             keys: Vec::new(),
             stored_keys: Vec::new(),
+            cancelled_keys: Vec::new(),
             upserts: Vec::new(),
             answer: None,
             duplicates: 0,
@@ -284,6 +292,7 @@ pub fn accept(checked: Checked) -> Accepted {
         cancels,
         keys,
         stored_keys,
+        cancelled_keys,
         upserts,
         rest,
         report,
@@ -298,6 +307,7 @@ pub fn accept(checked: Checked) -> Accepted {
         cancels,
         keys,
         stored_keys,
+        cancelled_keys,
         upserts,
         answer: None,
         duplicates: 0,

@@ -1,6 +1,6 @@
 //! Decides what the cancels and schedule keys of a batch do to held records: at once, or at the commit of its transaction.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 
 use bytes::Bytes;
 use common::units::{Offset, ScheduleId};
@@ -23,8 +23,9 @@ pub(crate) struct BatchChanges {
     pub(crate) predecessors: Vec<TimerEntry>,
     /// The keys whose schedules the transaction has ended before, so that an upsert begins anew.
     ended_keys: HashSet<Bytes>,
-    /// The records that the commit drops, by their targets.
-    deferred: Vec<(CancelTarget, Option<TimerKey>)>,
+    /// The commands of the unit, without their successors. In a transaction, these are all commands. Outside, they are those that overtake
+    /// undecided ones, and those of which the unit would have no trace.
+    commands: BTreeMap<CancelTarget, Command>,
 }
 
 /// Held records that one CANCEL frame drops, each once.
@@ -37,7 +38,7 @@ pub(crate) struct Dropped {
 
 impl Dropped {
     /// Adds a record, unless it is dropped already. Returns whether it was added.
-    pub(super) fn add(&mut self, timer: TimerEntry, action: CancelAction) -> bool {
+    pub(crate) fn add(&mut self, timer: TimerEntry, action: CancelAction) -> bool {
         let TimerKey { due, id } = timer.key;
         let is_new = self.ids.insert(id);
         if is_new {
@@ -56,28 +57,59 @@ impl Dropped {
 }
 
 impl HeldState {
-    /// Returns whether a batch must wait for the marker of a transaction. One that is in a transaction never does: two that waited for each other
-    /// would both run into their timeouts.
-    pub(crate) fn must_wait(&self, accepted: &Accepted, found: &SettledRecords) -> bool {
-        let mut replaced = found.replaced.iter();
-        !self.commands.is_empty()
-            && accepted.transaction().is_none()
-            && (accepted.keys.iter().any(|key| self.is_key_undecided(key))
-                || replaced.any(|timer| self.is_named(timer.key.id)))
-    }
-
-    /// Returns the changes of a batch, and notes in its report which cancels find nothing.
+    /// Returns the changes of a batch that is appended at `log_end`, and notes in its report which cancels find nothing.
     pub(crate) fn changes_of(
         &self,
         accepted: &mut Accepted,
         found: &SettledRecords,
+        log_end: Offset,
     ) -> BatchChanges {
-        let Some(producer_id) = accepted.transaction() else {
-            found.complete(&mut accepted.report, |_| false);
-            return at_once(found);
-        };
         found.complete(&mut accepted.report, |target| self.commands.holds(target));
-        self.in_transaction(producer_id, &accepted.keys, found)
+        let (mut changes, offset) = match accepted.transaction() {
+            Some(producer_id) => (
+                self.in_transaction(producer_id, &accepted.keys, found),
+                Offset(0),
+            ),
+            None => (self.at_once(accepted, found, log_end), log_end),
+        };
+        // An undo must not bring back a record that its producer has cancelled again.
+        let unfound = (accepted.report.cancels.iter()).map(|cancel| found.meant_by(&cancel.target));
+        for target in unfound.filter(|target| may_have_existed(target, log_end)) {
+            let command = Command::unfound(&target, offset);
+            changes.commands.entry(target).or_insert(command);
+        }
+        changes
+    }
+
+    /// Orders a batch outside transactions like a transaction that has just committed: it also drops the records of undecided commands.
+    fn at_once(
+        &self,
+        accepted: &Accepted,
+        found: &SettledRecords,
+        log_end: Offset,
+    ) -> BatchChanges {
+        let mut changes = BatchChanges::default();
+        for timer in &found.cancelled {
+            changes.dropped.add(*timer, CancelAction::Cancelled);
+        }
+        for timer in &found.replaced {
+            if changes.dropped.add(*timer, CancelAction::Replaced) {
+                changes.predecessors.push(*timer);
+            }
+        }
+        let keys = accepted
+            .keys
+            .iter()
+            .take_while(|_| !self.commands.is_empty());
+        let undecided = keys.filter(|key| self.is_key_undecided(key));
+        for key in undecided.chain(&accepted.cancelled_keys) {
+            let target = CancelTarget::Key(key.clone());
+            for timer in self.undecided_under(&target, log_end) {
+                changes.dropped.add(timer, CancelAction::Replaced);
+            }
+            changes.commands.insert(target, naming(None, log_end));
+        }
+        changes
     }
 
     /// Drops the transaction's own records at once, since an abort would drop them, too. All others stay until the commit.
@@ -93,7 +125,7 @@ impl HeldState {
             if self.transactional.find_of(producer_id, id).is_some() {
                 changes.dropped.add(*timer, CancelAction::Cancelled);
             } else {
-                (changes.deferred).push((CancelTarget::Id(id), Some(timer.key)));
+                (changes.commands).insert(CancelTarget::Id(id), naming(Some(timer), Offset(0)));
             }
         }
         let cancelled: HashSet<_> = found.cancelled.iter().map(|timer| timer.key.id).collect();
@@ -117,53 +149,75 @@ impl HeldState {
             } else {
                 changes.predecessors.extend(current);
             }
-            (changes.deferred).push((target, current.map(|timer| timer.key)));
+            changes.commands.insert(target, naming(current, Offset(0)));
         }
         changes
     }
 
-    /// Returns the records that count for the topic's limits now, and not any more after a batch.
+    /// Returns the records whose space a batch may use. A record that a command names does not count for the topic's limits, so a cancel of it
+    /// frees nothing. But a key that has any record, decided or not, always has space for the next one.
     pub(super) fn freed_by(&self, accepted: &Accepted, found: &SettledRecords) -> Vec<TimerEntry> {
-        let mut freed = at_once(found).dropped;
-        if let Some(producer_id) = accepted.transaction() {
-            let own = self.in_transaction(producer_id, &accepted.keys, found);
-            for timer in own.dropped.timers {
-                freed.add(timer, CancelAction::Replaced);
+        const END: Offset = Offset(i64::MAX);
+        let mut freed = Dropped::default();
+        let own = match accepted.transaction() {
+            Some(producer_id) => self.in_transaction(producer_id, &accepted.keys, found),
+            None => self.at_once(accepted, found, END),
+        };
+        let dropped = (found.cancelled.iter().chain(&found.replaced)).chain(&own.dropped.timers);
+        for timer in dropped.filter(|timer| !self.is_named(timer.key.id)) {
+            freed.add(*timer, CancelAction::Replaced);
+        }
+        let by_key = found.replaced_by_key();
+        for key in accepted
+            .holds()
+            .filter_map(|(hold, _)| hold.schedule_key.as_ref())
+        {
+            let mut records = self.undecided_under(&CancelTarget::Key(key.clone()), END);
+            records.extend(by_key.get(key).copied());
+            if !records
+                .iter()
+                .any(|timer| freed.ids.contains(&timer.key.id))
+                && let Some(timer) = records.first()
+            {
+                freed.add(*timer, CancelAction::Replaced);
             }
         }
-        freed.timers.retain(|timer| !self.is_named(timer.key.id));
         freed.timers
     }
 
     /// Returns whether a transaction would have more than [`COMMANDS_MAX`] commands with those of a batch.
     pub(crate) fn has_too_many_commands(&self, producer_id: i64, changes: &BatchChanges) -> bool {
-        let targets = changes.deferred.iter().map(|(target, _)| target);
+        let targets = changes.commands.keys();
         let new = targets.filter(|target| self.commands.get(producer_id, target).is_none());
         self.commands.count(producer_id) + new.count() > COMMANDS_MAX
     }
 }
 
-/// Returns the changes of a batch outside transactions.
-fn at_once(found: &SettledRecords) -> BatchChanges {
-    let mut changes = BatchChanges::default();
-    for timer in &found.cancelled {
-        changes.dropped.add(*timer, CancelAction::Cancelled);
+/// Returns a command without a successor that names a record.
+fn naming(record: Option<&TimerEntry>, offset: Offset) -> Command {
+    Command {
+        offset,
+        named: record.map(|timer| (timer.key.id, timer.key.due)),
+        successor: Successor::None,
     }
-    for timer in &found.replaced {
-        if changes.dropped.add(*timer, CancelAction::Replaced) {
-            changes.predecessors.push(*timer);
-        }
+}
+
+/// Returns whether a log with this end can have had the record of a target.
+pub(crate) fn may_have_existed(target: &CancelTarget, log_end: Offset) -> bool {
+    match target {
+        CancelTarget::Id(id) => (0..log_end.0).contains(&id.0),
+        CancelTarget::Key(_) => true,
     }
-    changes
 }
 
 impl BatchChanges {
     /// Returns the commands of the batch. Its schedules must be planned, since the commands have their due times.
     pub(crate) fn commands(&self, accepted: &Accepted) -> CommandsFrame {
-        if self.deferred.is_empty() {
+        if self.commands.is_empty() {
             return CommandsFrame::default();
         }
-        let stored = (accepted.stored_keys.iter()).map(|key| (key, (Offset(0), Successor::Unheld)));
+        let unheld = accepted.stored_keys.iter().chain(&accepted.cancelled_keys);
+        let unheld = unheld.map(|key| (key, (Offset(0), Successor::Unheld)));
         let upserts: HashMap<_, _> = accepted.upserts.iter().map(|it| (&it.key, it)).collect();
         let held = accepted.holds().filter_map(|(hold, _)| {
             let key = hold.schedule_key.as_ref()?;
@@ -182,17 +236,23 @@ impl BatchChanges {
             };
             Some((key, (Offset(hold.offset_delta.into()), successor)))
         });
-        let successors: HashMap<_, _> = stored.chain(held).collect();
-        let entries = self.deferred.iter().map(|(target, named)| {
+        let successors: HashMap<_, _> = unheld.chain(held).collect();
+        let entries = self.commands.iter().map(|(target, command)| {
             let successor = match target {
                 CancelTarget::Key(key) => successors.get(key).copied(),
                 CancelTarget::Id(_) => None,
             };
-            let (offset, successor) = successor.unwrap_or((Offset(0), Successor::None));
-            let command = Command {
-                offset,
-                named: named.map(|timer| (timer.id, timer.due)),
-                successor,
+            let command = match successor {
+                None => *command,
+                Some((offset, successor)) if accepted.transaction().is_some() => Command {
+                    offset,
+                    successor,
+                    ..*command
+                },
+                Some(_) => Command {
+                    successor: Successor::Unheld,
+                    ..*command
+                },
             };
             (target.clone(), command)
         });

@@ -27,6 +27,15 @@ impl Change {
     }
 }
 
+/// The sender of a cancel through the gRPC API.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Canceller {
+    /// A person, who may want to undo it. The log keeps the records for a day.
+    Operator,
+    /// An application. No undo brings back a record that it has cancelled again.
+    Program,
+}
+
 /// A request to cancel or reschedule held records.
 #[derive(Clone, Copy, Debug)]
 pub struct ChangeRequest<'a> {
@@ -67,6 +76,8 @@ pub struct PreparedChange<'a> {
     pub fingerprint: u64,
     /// If this is given, only records that are due in this span are changed.
     pub due_in: Option<&'a std::ops::Range<DueTime>>,
+    /// The sender, if the request is a cancel.
+    pub canceller: Option<Canceller>,
 }
 
 impl<'a> PreparedChange<'a> {
@@ -77,6 +88,7 @@ impl<'a> PreparedChange<'a> {
             records,
             fingerprint: request.fingerprint(records),
             due_in: None,
+            canceller: None,
         }
     }
 }

@@ -1,8 +1,8 @@
 //! The commands of open transactions: cancels, and records with schedule keys (ADR 42).
 //!
-//! A command *names* the held record that its commit drops. That record is not fired meanwhile, and commands outside transactions wait for its key.
-//! A transaction has one command for each target, the last one, so its commands can be settled in any order. Of the commands that several
-//! transactions have for one key, the last in the log wins, whichever transaction commits first.
+//! A command *names* the held record that its commit drops. That record is not fired meanwhile. A transaction has one command for each
+//! target, the last one, so its commands can be settled in any order. Of the commands for one key, the last in the log wins, whichever transaction
+//! commits first. A command outside transactions counts as a transaction that has just committed.
 
 use std::collections::{BTreeMap, HashMap, hash_map::Entry};
 
@@ -40,14 +40,14 @@ struct NamedRecords(HashMap<ScheduleId, usize>);
 
 impl NamedRecords {
     fn add(&mut self, command: &Command) {
-        if let Some((id, _)) = command.named {
+        if let Some((id, _)) = command.named_held() {
             *self.0.entry(id).or_default() += 1;
         }
     }
 
     /// Returns the record of a command, if no other command names it.
     fn remove(&mut self, command: &Command) -> Option<ScheduleId> {
-        let (id, _) = command.named?;
+        let (id, _) = command.named_held()?;
         let Entry::Occupied(mut count) = self.0.entry(id) else {
             return None;
         };
@@ -155,6 +155,11 @@ impl Commands {
     ) -> impl Iterator<Item = (i64, &'a Command)> {
         let transactions = self.by_producer.iter();
         transactions.filter_map(|(producer, of)| Some((*producer, of.by_target.get(target)?)))
+    }
+
+    /// Returns whether a transaction has a command for a target.
+    pub(super) fn has(&self, target: &CancelTarget) -> bool {
+        self.for_target(target).next().is_some()
     }
 
     /// Returns whether an open transaction holds a record under a target.

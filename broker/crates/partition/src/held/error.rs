@@ -73,9 +73,9 @@ pub enum HeldError {
     /// The result depends on the end of this record's transaction.
     #[error("the transaction of the record {} has not ended; try again afterwards", .0.0)]
     Undecided(common::units::ScheduleId),
-    /// The result depends on the end of a transaction that has a command for the schedule key.
+    /// The result depends on the end of a transaction that has a command for the record or its schedule key.
     #[error(
-        "an open transaction cancels or replaces the record of the schedule key; try again after its end, or see chronosctl txn list"
+        "an open transaction cancels or replaces the record; try again after its end, or see chronosctl txn list"
     )]
     KeyUndecided,
     /// Another request had the same id.

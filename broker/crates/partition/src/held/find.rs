@@ -44,6 +44,14 @@ impl SettledRecords {
         self.replaced_keys.iter().zip(&self.replaced).collect()
     }
 
+    /// Returns the record that a cancel means: the original, if it has the id of a duplicate.
+    pub(super) fn meant_by(&self, target: &CancelTarget) -> CancelTarget {
+        match target {
+            CancelTarget::Id(id) => CancelTarget::Id(self.redirected.original(*id)),
+            CancelTarget::Key(_) => target.clone(),
+        }
+    }
+
     /// Notes which records of a batch have reached a held one, here or by `is_undecided`.
     pub(super) fn complete(
         &self,

@@ -6,7 +6,7 @@ use scheduler::{Snapshot, StoreError, TimerKey};
 use super::HeldRecords;
 
 /// Records that wait for an operator, such as paused schedules, have this due time or a later one.
-const NO_DUE_TIME: DueTime = DueTime(recurrence::PAUSED_DUE);
+const NO_DUE_TIME: DueTime = DueTime::PAUSED;
 
 impl HeldRecords {
     /// Returns the latest due time of the records that are held, also in open transactions, or that this leader has delivered; 0 if there

@@ -61,7 +61,6 @@ mod uncommitted;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use self::key_rollback::roll_back_keys;
 pub use self::{
     copying::CopyingForward,
     error::{HeldError, RecoveryError},
@@ -72,3 +71,4 @@ pub use self::{
     size::Backlog,
     state::HeldState,
 };
+pub(crate) use self::{key_rollback::roll_back_keys, schedule_keys::check_decided};

@@ -28,14 +28,14 @@ pub(crate) struct OwnUnit {
     /// Records that have only a message id, and are never delivered. They get the last offsets.
     only_ids: Vec<Record>,
     dropped: Vec<CancelEntry>,
-    /// The COMMANDS frame of a commit.
+    /// The COMMANDS frame of the commands that take effect.
     settled: Option<Frame>,
     /// The request id of the CANCEL frame.
-    pub(crate) request_id: Bytes,
+    request_id: Bytes,
 }
 
 impl OwnUnit {
-    /// Lets commands of a transaction take effect with this unit, which drops these records for them.
+    /// Lets commands take effect with this unit, which drops these records for them.
     pub(crate) fn settle(
         &mut self,
         commands: &CommandsFrame,
@@ -52,9 +52,9 @@ impl OwnUnit {
         &mut self,
         record: &RecordRef<'_>,
         key: &[u8],
-        next: recurrence::Held,
+        next: &recurrence::Held,
     ) -> Result<(), RecordError> {
-        let encoded = with_state(record, next.state, |name| name != MESSAGE_ID.as_bytes())?;
+        let encoded = with_state(record, &next.state, |name| name != MESSAGE_ID.as_bytes())?;
         let created = TimestampMs(record.timestamp_delta);
         self.hold(encoded, Some(key), (DueTime(next.due), created));
         Ok(())
@@ -65,7 +65,7 @@ impl OwnUnit {
         &mut self,
         record: &RecordRef<'_>,
         key: &[u8],
-        (state, now): (recurrence::State, TimestampMs),
+        (state, now): (&recurrence::State, TimestampMs),
     ) -> Result<(), RecordError> {
         let times = (DueTime(ENDED.start.0 + now.0), now);
         self.hold(ended_record(record, state)?, Some(key), times);
@@ -154,6 +154,7 @@ impl OwnUnit {
         let cancel = CancelFrame {
             request_id: self.request_id,
             entries: self.dropped,
+            undo_from: None,
         };
         let header = BatchHeader::plain(offsets.max(1), now.0);
         let rest = self.settled.into_iter().chain(fire);

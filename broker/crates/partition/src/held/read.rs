@@ -207,7 +207,7 @@ impl<'a> Loader<'a> {
 
     /// Returns the record at a timer's place in the log; `None` if the log has another record there. Does not look for a newer place of the
     /// record, so the state of the held records is not locked. Blocks on the disk.
-    pub(super) fn read(&mut self, entry: &TimerEntry) -> Result<Option<HeldRecord>, HeldError> {
+    pub(crate) fn read(&mut self, entry: &TimerEntry) -> Result<Option<HeldRecord>, HeldError> {
         let failed = |error| self.held.read_failed(error);
         let stored = self.holds.read(self.held, entry);
         match stored.and_then(|stored| decode(entry, stored)) {

@@ -58,6 +58,14 @@ impl Previous {
             is_paused: state.is_paused,
         })
     }
+
+    /// Returns whether an upsert leaves the next deliveries as they are: the schedule is paused, or runs with the same times.
+    fn keeps_its_times(&self, new: &Schedule, now: TimestampMs) -> bool {
+        let is_same = |(old, held): &(Schedule, Held)| {
+            !old.has_ended(&held.state) && old.start == new.start && new.has_times_of(old, now.0)
+        };
+        self.is_paused || self.readable.as_ref().is_some_and(is_same)
+    }
 }
 
 impl HeldState {
@@ -106,12 +114,36 @@ impl HeldRecords {
         let mut missed = 0;
         let planned = accepted.plan_upserts(|upsert| {
             let previous = previous.get(&upsert.key).filter(|_| !upsert.begins_anew);
-            let times = (upsert.sent_ms.map_or(now, TimestampMs), fired_to);
-            let changed = plan_upsert((&upsert.schedule, upsert.first), previous, config, times);
+            let (now, fired_to) = match upsert.sent_ms {
+                None => (now, fired_to),
+                // An operator may have paused or resumed the schedule since a pulled upsert was sent.
+                Some(_) if previous.is_some_and(|it| it.keeps_its_times(&upsert.schedule, now)) => {
+                    (now, fired_to.max(now.0))
+                }
+                Some(sent_ms) => (TimestampMs(sent_ms), fired_to),
+            };
+            if previous.is_none()
+                && let Some(first) =
+                    (upsert.schedule).first_since_start(&upsert.first, now.0.max(fired_to))
+                && self.is_new_key(state, &upsert.key, first.due)
+            {
+                return first;
+            }
+            let new = (&upsert.schedule, upsert.first.clone());
+            let changed = plan_upsert(new, previous, config, (now, fired_to));
             missed += changed.missed;
             changed.held
         });
         planned.map(|()| missed).map_err(refused)
+    }
+
+    /// Returns whether a key has had no schedule that can have delivered an occurrence with this due time. The index keeps the last record of a
+    /// key for a while after its end.
+    fn is_new_key(&self, state: &HeldState, key: &Bytes, due: i64) -> bool {
+        let may_have_delivered = |keyed: Keyed| keyed.repeats && keyed.due.0 >= due;
+        !state.unwritten_keys.contains_key(key)
+            && (self.keys.get(self.key, key))
+                .is_ok_and(|keyed| !keyed.is_some_and(may_have_delivered))
     }
 
     /// Calls `each` with the held occurrence of each schedule, until it returns false. Blocks on the disk.
@@ -159,7 +191,7 @@ pub(super) fn plan_upsert(
     (now, fired_to): (TimestampMs, i64),
 ) -> Changed {
     let readable = previous.and_then(|previous| previous.readable.as_ref());
-    let mut readable = readable.map(|(schedule, held)| (schedule, *held));
+    let mut readable = readable.map(|(schedule, held)| (schedule, held.clone()));
     if !config.remembers_ended {
         readable = readable.and_then(|previous| without_history(previous, schedule, now));
     }
@@ -178,7 +210,7 @@ fn without_history<'a>(
     new: &Schedule,
     now: TimestampMs,
 ) -> Option<(&'a Schedule, Held)> {
-    if previous.has_ended(held.state) {
+    if previous.has_ended(&held.state) {
         return None;
     }
     if !new.has_times_of(previous, now.0.min(held.state.planned)) {

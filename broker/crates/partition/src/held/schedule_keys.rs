@@ -11,16 +11,13 @@ use storage::{frame::CancelTarget, kv::KvError, log::AppendError};
 use super::{
     HeldError, HeldRecords, HeldState,
     key_index::{Keyed, NewKey},
-    read::{HeldRecord, Loader, unless_damaged},
+    read::{Loader, unless_damaged},
     records::BULK_LOOKUP_MIN,
     state::refused,
 };
 
 /// The most keys of delivered records that a sample skips for each key that it wants.
 const DELIVERED_KEYS_SKIPPED: usize = 32;
-
-/// The timer and the record of a schedule key.
-type KeyedRecord = (TimerEntry, HeldRecord);
 
 /// The held records of many schedule keys, looked up before the partition was locked.
 #[derive(Debug, Default)]
@@ -141,11 +138,11 @@ impl HeldRecords {
         Ok(found.is_none_or(|timers| !timers.is_empty()))
     }
 
-    /// Locks the held records, and reads the one with a schedule key. Waits while the fire loop is firing it. Blocks on the disk.
+    /// Locks the held records, and finds the one with a schedule key. Waits while the fire loop is firing it. Blocks on the disk.
     pub(crate) fn lock_key(
         &self,
         key: &Bytes,
-    ) -> Result<(MutexGuard<'_, HeldState>, Option<KeyedRecord>), HeldError> {
+    ) -> Result<(MutexGuard<'_, HeldState>, Option<TimerEntry>), HeldError> {
         let mut state = self.lock();
         let timer = loop {
             if state.closed {
@@ -163,9 +160,7 @@ impl HeldRecords {
                 None => self.wait_ahead_of_fire_loop(&mut state),
             }
         };
-        check_decided(&state, key, timer.as_ref())?;
-        let record = timer.map(|timer| Loader::new(self).read(&timer));
-        Ok((state, timer.zip(record.transpose()?.flatten())))
+        Ok((state, timer))
     }
 
     /// Returns the timer that the index names for a schedule key, if that record is held.
@@ -307,7 +302,7 @@ impl HeldRecords {
 }
 
 /// Fails if the commit of a transaction would change a schedule key, or drop its record.
-fn check_decided(
+pub(crate) fn check_decided(
     state: &HeldState,
     key: &Bytes,
     timer: Option<&TimerEntry>,

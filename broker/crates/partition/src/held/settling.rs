@@ -5,7 +5,6 @@ use std::slice;
 use bytes::Bytes;
 use common::units::{DueTime, ScheduleId, TimestampMs};
 use parking_lot::MutexGuard;
-use recurrence::AHEAD_MS;
 use scheduler::{RunPlaces, TimerEntry};
 use storage::{
     frame::{CancelAction, CancelTarget, Command, CommandsFrame, Successor},
@@ -66,7 +65,10 @@ impl HeldRecords {
         max: usize,
     ) -> (MutexGuard<'_, HeldState>, RunPlaces) {
         let next = self.lock().commands.first(producer_id, max);
-        let named = next.entries.iter().filter_map(|(_, command)| command.named);
+        let named = next
+            .entries
+            .iter()
+            .filter_map(|(_, command)| command.named_held());
         let named: Vec<_> = named.map(|(id, due)| (id, Some(due))).collect();
         self.lock_with_places(&named)
     }
@@ -83,7 +85,7 @@ impl HeldRecords {
         for (target, mut command) in state.commands.first(producer_id, max).entries {
             let mut current = state.named_by(&command, places)?;
             // A cancel by id can have dropped the record from which an upsert has taken over.
-            let is_gone = command.named.is_some() && current.is_none();
+            let is_gone = command.named_held().is_some() && current.is_none();
             let outdated = state.commands.outdated(producer_id, &target);
             if let CancelTarget::Key(key) = &target
                 && let Some(first_ms) = command.first_of_upsert()
@@ -114,10 +116,9 @@ impl HeldRecords {
                 CancelTarget::Key(_) => CancelAction::Replaced,
                 CancelTarget::Id(_) => CancelAction::Cancelled,
             };
-            for timer in current
-                .into_iter()
-                .chain(state.overtaken_by(&target, &command))
-            {
+            // The records of earlier commands must not replace this one's if their transactions commit later.
+            let overtaken = state.undecided_under(&target, command.offset);
+            for timer in current.into_iter().chain(overtaken) {
                 step.dropped.add(timer, action);
             }
             step.commands.entries.push((target, command));
@@ -155,7 +156,7 @@ impl HeldRecords {
         let before_first = upsert.first_ms.saturating_sub(1);
         let (after, fired_to) = match upsert.outdated {
             Outdated::Ended => (before_first, 0),
-            Outdated::Running => (before_first.max(now.0 + AHEAD_MS), state.fired_up_to(now)),
+            Outdated::Running => (before_first.max(now.0), state.fired_up_to(now)),
         };
         let first = schedule.first_or_ending(after, now.0);
         let next = plan_upsert(
@@ -169,7 +170,7 @@ impl HeldRecords {
         }
         let bytes = encoded(&record.record);
         let stored = RecordRef::read(&bytes).map_err(refused)?;
-        (step.unit.hold_occurrence(&stored, upsert.key, next.held)).map_err(refused)?;
+        (step.unit.hold_occurrence(&stored, upsert.key, &next.held)).map_err(refused)?;
         step.dropped.add(*own, CancelAction::Replaced);
         Ok(Some(Successor::HeldAgain {
             id: ScheduleId(0),
@@ -185,20 +186,9 @@ impl HeldState {
         command: &Command,
         places: &RunPlaces,
     ) -> Result<Option<TimerEntry>, AppendError> {
-        let Some((id, due)) = command.named else {
+        let Some((id, due)) = command.named_held() else {
             return Ok(None);
         };
         self.locate(id, Some(due), places).map_err(refused)
-    }
-
-    /// Returns the records of earlier commands for the same target. They must not replace this one's if their transactions commit later.
-    fn overtaken_by(&self, target: &CancelTarget, command: &Command) -> Vec<TimerEntry> {
-        let earlier = self.commands.for_target(target);
-        let earlier = earlier.filter(|(_, earlier)| earlier.offset < command.offset);
-        let records = earlier.filter_map(|(producer_id, earlier)| {
-            let (id, _) = earlier.held_successor()?;
-            self.transactional.find_of(producer_id, id).copied()
-        });
-        records.collect()
     }
 }

@@ -398,8 +398,25 @@ impl HeldState {
 
     /// Returns whether a transaction has an undecided command for this schedule key.
     pub(super) fn is_key_undecided(&self, key: &Bytes) -> bool {
-        let target = CancelTarget::Key(key.clone());
-        self.commands.for_target(&target).next().is_some()
+        self.commands.has(&CancelTarget::Key(key.clone()))
+    }
+
+    /// Returns whether a transaction has an undecided cancel of this schedule id.
+    pub(crate) fn is_id_undecided(&self, id: ScheduleId) -> bool {
+        self.commands.has(&CancelTarget::Id(id))
+    }
+
+    /// Returns the records that open transactions hold under a target by commands before an offset, the oldest first.
+    pub(crate) fn undecided_under(&self, target: &CancelTarget, before: Offset) -> Vec<TimerEntry> {
+        let earlier = self.commands.for_target(target);
+        let earlier = earlier.filter(|(_, command)| command.offset < before);
+        let records = earlier.filter_map(|(producer_id, command)| {
+            let (id, _) = command.held_successor()?;
+            self.transactional.find_of(producer_id, id).copied()
+        });
+        let mut records: Vec<_> = records.collect();
+        records.sort_unstable_by_key(|timer| timer.key.id);
+        records
     }
 
     /// Returns whether a producer's transaction has commands that are not settled.

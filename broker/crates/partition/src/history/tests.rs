@@ -172,9 +172,7 @@ async fn a_schedule_is_delivered_paused_resumed_missed_and_ended() {
         world.tick(T0 + 60_000);
         for change in [KeyChange::Pause, KeyChange::Resume] {
             let partition = &world.partition;
-            partition
-                .change_by_key(&KEY, change, b"", world.now())
-                .unwrap();
+            partition.change_by_key(&KEY, change, world.now()).unwrap();
         }
         world.tick(T0 + 120_000);
         world.tick(T0 + 600_000);

@@ -55,7 +55,7 @@ pub(super) struct UnitFacts {
     pub(super) held: Vec<HeldRecord>,
     /// Whether `held` has records that were copied forward.
     pub(super) is_copy: bool,
-    /// The offsets of records with the key that were due when they arrived.
+    /// The offsets of records with the key that were stored at once.
     pub(super) overdue: Vec<Offset>,
     pub(super) changes: Vec<CancelEntry>,
     pub(super) request_id: Bytes,

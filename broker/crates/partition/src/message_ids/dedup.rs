@@ -54,8 +54,8 @@ pub(crate) struct Dedup {
     hash: MessageIdHash,
     /// Why this replica cannot recognize all duplicates.
     lack: Mutex<Option<Lack>>,
-    /// Notified when a transaction has ended.
-    ended: Notify,
+    /// See [`Partition::decided`].
+    decided: Notify,
     requests: Mutex<Requests<(Vec<Seen>, Offset)>>,
 }
 
@@ -107,8 +107,8 @@ pub enum NotAppended {
     /// The result of the lookup is outdated. The caller must look up the message ids again.
     #[error("what the log has changed meanwhile")]
     Changed,
-    /// An open transaction has one of the message ids, or a command for one of the schedule keys.
-    #[error("an open transaction has one of the message ids or schedule keys")]
+    /// An open transaction has one of the message ids.
+    #[error("an open transaction has one of the message ids")]
     Undecided,
     /// The transaction of the batch would have too many commands.
     #[error(
@@ -130,7 +130,7 @@ impl Dedup {
             hash: state.index.hash(partition),
             lack: Mutex::default(),
             index: state.index,
-            ended: Notify::new(),
+            decided: Notify::new(),
             requests: Mutex::default(),
         }
     }
@@ -197,9 +197,19 @@ impl Partition {
         recent.look(ids, stored, producer_id, now.0, window_ms)
     }
 
-    /// Returns a future that is ready when the next transaction ends.
-    pub fn transaction_ended(&self) -> Notified<'_> {
-        self.dedup.ended.notified()
+    /// Returns a future that is ready when the next transaction ends, or loses commands to later ones.
+    pub fn decided(&self) -> Notified<'_> {
+        self.dedup.decided.notified()
+    }
+
+    /// Wakes the futures of [`Self::decided`].
+    pub(crate) fn notify_decided(&self) {
+        self.dedup.decided.notify_waiters();
+    }
+
+    /// Returns whether open transactions have message ids.
+    pub fn has_undecided_ids(&self) -> bool {
+        blocking::lock_in_place(&self.dedup.recent).open_len() > 0
     }
 
     /// Returns the result for a batch that has only duplicates and is not appended. Its offset is that of the first original.
@@ -279,7 +289,7 @@ impl Partition {
             recent.end_transaction(producer_id, kind);
         });
         drop(recent);
-        self.dedup.ended.notify_waiters();
+        self.notify_decided();
     }
 
     /// Returns the state of these message ids. May read from the disk.
@@ -464,7 +474,7 @@ impl Partition {
         self.dedup
             .change(&mut recent, |recent| *recent = RecentIds::default());
         drop(recent);
-        self.dedup.ended.notify_waiters();
+        self.notify_decided();
     }
 
     /// Waits until no ids are written to the index.

@@ -4,7 +4,10 @@ use std::io;
 
 use common::{effect::Effect, units::TimestampMs};
 use kafka_compat::records::BatchReport;
-use storage::log::{AppendError, Frame, Noted, Origin, Unit};
+use storage::{
+    frame::CommandsFrame,
+    log::{AppendError, Frame, Noted, Origin, Unit},
+};
 
 use super::Partition;
 use crate::{
@@ -46,10 +49,7 @@ impl Partition {
         let transaction = accepted.transaction();
         // A retry only gets the answer of its original.
         let is_new = |accepted: &Accepted| !self.log.has(accepted.original());
-        if held.must_wait(&accepted, &found) && is_new(&accepted) {
-            return Err(NotAppended::Undecided);
-        }
-        let changes = held.changes_of(&mut accepted, &found);
+        let changes = held.changes_of(&mut accepted, &found, self.offsets().log_end);
         if !admits(&accepted.report) && is_new(&accepted) {
             return Err(NotAppended::NotAdmitted(Box::new(accepted.report)));
         }
@@ -96,10 +96,19 @@ impl Partition {
             } else {
                 held.hold(appended.committed_at.offset, new.timers);
                 self.held.remember_keys(&mut held, new.keys);
+                self.overtake_commands(&mut held, &commands);
             }
             appended.base_offset = answer.unwrap_or(appended.base_offset);
         }
         Ok((appended, report))
+    }
+
+    /// Drops the undecided commands that appended ones outside transactions have overtaken.
+    pub(crate) fn overtake_commands(&self, held: &mut HeldState, commands: &CommandsFrame) {
+        if !commands.entries.is_empty() {
+            held.settle_commands(commands);
+            self.notify_decided();
+        }
     }
 
     /// Appends a FIRE frame whose records the fire loop has in hand, in one unit with the records that it holds and drops.

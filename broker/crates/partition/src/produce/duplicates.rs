@@ -45,7 +45,7 @@ impl ProducedBatch<'_> {
         let mut is_first = true;
         loop {
             // Subscribes before the lookup, so that no end of a transaction is missed.
-            let ended = partition.transaction_ended();
+            let ended = partition.decided();
             if header.has_producer_id() && partition.log().has(&header) {
                 // The log recognizes a retry by its sequence, whatever its message ids are.
                 let mut accepted = self.without(&mut whole, &ids, &IdLookup::default())?;
@@ -102,7 +102,9 @@ impl ProducedBatch<'_> {
                 Attempt::Refused(error) if !is_first => return Err(error),
                 // The batch may pass without its duplicates.
                 Attempt::Refused(_) | Attempt::Outdated => {}
-                Attempt::Undecided => return self.wait_for_end(ended, deadline).await,
+                Attempt::Undecided => {
+                    return self.wait_for_end(ended, deadline).await.map(|()| None);
+                }
             }
             is_first = false;
         }

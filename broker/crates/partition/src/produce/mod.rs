@@ -82,10 +82,8 @@ pub enum ProduceError {
     Log(AppendError),
     /// The batch exceeds the limit that the text names.
     Limit(String),
-    /// An open transaction of another producer has one of the message ids or schedule keys, and has not ended in time.
+    /// An open transaction of another producer has one of the message ids, and has not ended in time.
     Undecided,
-    /// A batch that cancels or replaces held records has waited in vain for a transaction.
-    UndecidedCommands,
     /// See [`ProducedBatch::lacks_replicas`].
     TooFewReplicas,
     /// No more message ids can be kept in memory.
@@ -113,7 +111,7 @@ enum Attempt {
     Refused(ProduceError),
     /// The lookup of the message ids is outdated.
     Outdated,
-    /// An open transaction has one of the message ids or schedule keys.
+    /// An open transaction has one of the message ids.
     Undecided,
 }
 
@@ -129,7 +127,7 @@ impl Attempt {
 }
 
 impl ProducedBatch<'_> {
-    /// Appends the records. If an open transaction has one of their message ids or schedule keys, waits until `deadline` for its end, and returns
+    /// Appends the records. If an open transaction has one of their message ids, waits until `deadline` for its end, and returns
     /// `None`. The caller then tries again with the current time, from which the dedup window counts.
     pub async fn append(
         &self,
@@ -185,10 +183,10 @@ impl ProducedBatch<'_> {
         let held = checked.held.as_ref();
         let late_copies = held.map_or(0, |held| held.late_copies);
         let set_aside = held.and_then(|held| held.set_aside.clone());
-        let has_commands =
-            held.is_some_and(|held| !held.keys.is_empty() || !held.cancels.is_empty());
         let result = if checked.ids.found.is_empty() {
-            self.append_whole(checked, deadline).await
+            let count = checked.batch.header.records_count;
+            let attempt = self.attempt(accept::accept(checked), count, None);
+            attempt.and_then(Attempt::into_result).map(Some)
         } else {
             self.append_without_duplicates(checked, deadline).await
         };
@@ -198,33 +196,43 @@ impl ProducedBatch<'_> {
                 self.partition.note_set_aside(why);
             }
         }
-        result.map_err(|error| match error {
-            ProduceError::Undecided if has_commands => ProduceError::UndecidedCommands,
-            other => other,
-        })
+        result
     }
 
-    /// Appends a batch without message ids.
-    async fn append_whole(
+    /// Waits while an open transaction has one of the message ids of a batch outside transactions. Returns whether it has waited. The append
+    /// reports all other errors.
+    pub async fn wait_for_ids(
         &self,
-        checked: Checked,
+        records: Option<Bytes>,
         deadline: Instant,
-    ) -> Result<Option<AppendedBatch>, ProduceError> {
-        let count = checked.batch.header.records_count;
-        // This comes before the attempt, so that no end of a transaction is missed.
-        let ended = self.partition.transaction_ended();
-        match self.attempt(accept::accept(checked), count, None)? {
-            Attempt::Undecided => self.wait_for_end(ended, deadline).await,
-            attempt => attempt.into_result().map(Some),
+    ) -> Result<bool, ProduceError> {
+        let Ok(Checked { ids, .. }) = records::check_produce(records, self.rules) else {
+            return Ok(false);
+        };
+        let (partition, mut has_waited) = (self.partition, false);
+        loop {
+            let decided = partition.decided();
+            let Ok(stored) = partition.stored_ids(&ids.found) else {
+                return Ok(has_waited);
+            };
+            let now = TimestampMs(self.rules.arrival.earliest_ms);
+            match partition.look_at(ids.checked(), &stored, None, now) {
+                Some(found) if !found.undecided => return Ok(has_waited),
+                Some(_) => {
+                    self.wait_for_end(decided, deadline).await?;
+                    has_waited = true;
+                }
+                None => {}
+            }
         }
     }
 
-    /// Waits until a transaction has `ended`. The result lets the caller of [`Self::append`] try again.
+    /// Waits until a transaction has `ended`. Fails at the deadline, or if the producer leaves.
     async fn wait_for_end(
         &self,
         ended: Notified<'_>,
         deadline: Instant,
-    ) -> Result<Option<AppendedBatch>, ProduceError> {
+    ) -> Result<(), ProduceError> {
         let waiting = timeout_at(deadline, ended);
         let waited = match self.hung_up {
             Some(hung_up) => Box::pin(hung_up.run_until_cancelled(waiting)).await,
@@ -232,7 +240,7 @@ impl ProducedBatch<'_> {
         };
         let has_left = self.hung_up.is_some_and(CancellationToken::is_cancelled);
         match waited {
-            Some(Ok(())) if !has_left => Ok(None),
+            Some(Ok(())) if !has_left => Ok(()),
             _ => Err(ProduceError::Undecided),
         }
     }

@@ -14,7 +14,7 @@ use tracing::{error, info, warn};
 use super::Registry;
 use crate::{message_ids::flush::flush_all, partition::Partition};
 
-/// Logs free their preallocated blocks when the disk has less than this many times the reserve left.
+/// Logs free their spare space when the disk has less than this many times the reserve left.
 const RESERVES_LOW: u64 = 2;
 
 /// The number of threads that close partitions. Closing one waits for about a dozen syncs, and the node handles no requests meanwhile.
@@ -181,13 +181,18 @@ impl Registry {
         }
     }
 
-    /// Frees the preallocated blocks of all logs if the disk has little more than the reserve left. Blocks on the disk.
-    pub fn free_preallocated(&self) {
+    /// Gives up the preallocated blocks of all logs, and the records that they keep for an undo, if the disk has little more than the reserve left.
+    /// Blocks on the disk.
+    pub fn free_spare_space(&self) {
         let disk = self.disk_space();
         if disk.is_none_or(|disk| disk.keeps(RESERVES_LOW, 0)) {
             return;
         }
         for (log, topic, partition) in self.logs() {
+            if log.kept_for_undo(self.now().0).is_some() {
+                log.give_up_undo();
+                warn!(%topic, partition, why = "the disk is low", "cancelled records are not kept for an undo");
+            }
             if let Err(error) = log.free_preallocated() {
                 warn!(%topic, partition, %error, "the log's preallocated blocks could not be freed");
             }

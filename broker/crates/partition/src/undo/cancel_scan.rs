@@ -12,7 +12,7 @@ use kafka_compat::record_headers::MESSAGE_ID;
 use scheduler::BOOKKEEPING;
 use storage::{
     batch::{BatchHeader, BatchView},
-    frame::{CancelAction, CancelFrame, EXPIRED, FrameError, HoldFrame},
+    frame::{CancelAction, CancelFrame, CommandsFrame, EXPIRED, FrameError, HoldFrame},
     record::Record,
 };
 
@@ -58,6 +58,8 @@ pub(super) struct Cancel {
     pub(super) may_be_replaced: bool,
     /// Whether the log has a copy of the record. The index lacks its message id if the window was shorter for a while.
     pub(super) is_undone: bool,
+    /// Whether a later command has named the record: its producer has cancelled or replaced it, too.
+    pub(super) is_named_again: bool,
 }
 
 /// The selected cancels of a range of schedule ids.
@@ -127,6 +129,7 @@ impl CancelScan {
             }
             let noted = self
                 .note_cancels(frame)
+                .and_then(|()| self.note_commands(frame))
                 .and_then(|()| self.note_holds(frame, &prefix));
             noted.map_err(|error| HeldError::Frame(unit, error))?;
             has_cancels.set(!self.cancels.is_empty());
@@ -159,12 +162,32 @@ impl CancelScan {
                     due,
                     may_be_replaced: entry.action == CancelAction::Replaced,
                     is_undone: false,
+                    is_named_again: false,
                 };
                 self.first_unit.get_or_insert(unit);
                 self.cancels.insert(entry.id, cancel);
                 if self.cancels.len() > CANCELS_MAX {
                     self.end_id = self.cancels.pop_last().map(|(id, _)| id);
                 }
+            }
+        }
+        Ok(())
+    }
+
+    /// Notes the settled commands that name records which an earlier unit has cancelled.
+    fn note_commands(&mut self, frame: &BatchView) -> Result<(), FrameError> {
+        if self.cancels.is_empty() {
+            return Ok(());
+        }
+        let unit = Offset(frame.header.base_offset);
+        let commands = CommandsFrame::parse(frame)?.unwrap_or_default();
+        for (id, _) in commands
+            .entries
+            .iter()
+            .filter_map(|(_, command)| command.named)
+        {
+            if let Some(cancel) = self.cancels.get_mut(&id) {
+                cancel.is_named_again |= cancel.unit < unit;
             }
         }
         Ok(())

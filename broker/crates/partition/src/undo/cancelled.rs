@@ -155,11 +155,15 @@ impl Undo<'_> {
         scan.history
             .watch(keys, scan.first_unit.unwrap_or_default());
         scan.history.catch_up(self.partition.log())?;
+        let newest = newest_of_keys(&cancels, &records);
         for (id, cancel) in cancels {
+            let is_replaced = |key: &Bytes| {
+                scan.history.is_replaced(key, cancel.unit)
+                    || newest.get(&(key.clone(), cancel.unit)) > Some(&id)
+            };
             let is_no_cancel = |held: &HeldRecord| {
-                held.schedule_key()
-                    .is_some_and(|key| scan.history.is_replaced(key, cancel.unit))
-                    || matches!(held.recurring(&config.zones), Ok(Some((schedule, last))) if schedule.has_ended(last.state))
+                held.schedule_key().is_some_and(is_replaced)
+                    || matches!(held.recurring(&config.zones), Ok(Some((schedule, last))) if schedule.has_ended(&last.state))
             };
             match records
                 .remove(&id)
@@ -174,6 +178,7 @@ impl Undo<'_> {
                     all.counts.too_old += 1;
                 }
                 Some(Some(_)) if cancel.is_undone => all.counts.duplicate += 1,
+                Some(Some(_)) if cancel.is_named_again => all.counts.key_changed += 1,
                 Some(Some(held)) => all.records.push(Original {
                     held,
                     cancelled_at: Some(cancel.unit),
@@ -184,6 +189,19 @@ impl Undo<'_> {
         all.scan = Some(scan);
         Ok(all)
     }
+}
+
+/// Returns the newest committed record of each key that a unit has dropped. A cancel also drops the records of open transactions, and such a record
+/// replaces the one before it if its transaction commits.
+fn newest_of_keys(
+    cancels: &BTreeMap<ScheduleId, Cancel>,
+    records: &Records,
+) -> HashMap<(Bytes, Offset), ScheduleId> {
+    let keyed = records.iter().filter_map(|(id, held)| {
+        let key = held.as_ref()?.schedule_key()?.clone();
+        Some(((key, cancels.get(id)?.unit), *id))
+    });
+    keyed.collect()
 }
 
 fn size(held: Option<&HeldRecord>) -> usize {

@@ -5,7 +5,7 @@ use common::units::{DueTime, ScheduleId, TimestampMs};
 use kafka_compat::record_headers::{
     ChronosHeaders, HeaderRefused, HeaderRules, REPEAT_STATE, SCHEDULE_KEY, first_occurrence,
 };
-use recurrence::{AHEAD_MS, Held, Schedule};
+use recurrence::{Held, Schedule};
 use storage::record::Record;
 
 use super::record::{self, set_header};
@@ -16,7 +16,7 @@ use crate::{TopicConfig, held::read::HeldRecord};
 pub struct Imported {
     /// The number by which the client knows the record.
     pub line: i64,
-    /// The due time. A schedule that is new or has ended needs none.
+    /// The due time. A schedule that is new, paused or ended needs none.
     pub due: Option<DueTime>,
     /// The timestamp of the record.
     pub created: TimestampMs,
@@ -92,11 +92,15 @@ impl Imported {
         }
         let due = self.due.map_or(now, |due| due.0);
         let (schedule, held) = match headers.recurring(zones, due)? {
-            Some((schedule, held)) if self.due.is_none() && !schedule.has_ended(held.state) => {
-                return Err(refused("the schedule has not ended, and has no due time"));
-            }
-            Some((_, held)) if !record::is_possible(held.state) => {
+            Some((_, held)) if !record::is_possible(&held.state) => {
                 return Err(refused("the state of the schedule is not valid"));
+            }
+            Some((schedule, held)) if self.due.is_none() && held.state.is_paused => {
+                let due = DueTime::PAUSED.0;
+                (schedule, Held { due, ..held })
+            }
+            Some((schedule, held)) if self.due.is_none() && !schedule.has_ended(&held.state) => {
+                return Err(refused("the schedule has not ended, and has no due time"));
             }
             Some(exported) => exported,
             None => {
@@ -105,13 +109,11 @@ impl Imported {
                     return Ok(Kind::OneTime);
                 }
                 let schedule = headers.schedule(zones)?;
-                // The due time is the next one of another scheduler, and can be overdue.
-                let after = self
-                    .due
-                    .map_or(i64::MAX, |due| due.0.max(1) - 1)
-                    .min(now + AHEAD_MS);
+                // The due time is the next one of another scheduler. It can be overdue, unless it lies in a pause.
+                let due = self.due.filter(|_| self.is_paused != Some(true));
+                let after = due.map_or(now, |due| now.min(due.0.max(1) - 1));
                 let first = first_occurrence(&schedule, after, now)?;
-                if schedule.has_ended(first.state) {
+                if schedule.has_ended(&first.state) {
                     return Ok(Kind::Over);
                 }
                 (schedule, first)
@@ -126,7 +128,7 @@ impl Imported {
     fn with_pause_and_count(&self, schedule: &Schedule, mut held: Held, now: i64) -> Held {
         held.state.delivered = self.delivered.unwrap_or(held.state.delivered);
         match self.is_paused {
-            _ if schedule.has_ended(held.state) => Held { due: now, ..held },
+            _ if schedule.has_ended(&held.state) => Held { due: now, ..held },
             Some(true) if !held.state.is_paused => schedule.pause(held, now),
             Some(false) => schedule.resume(held, now).held,
             _ => held,

@@ -141,7 +141,7 @@ impl KeyHistory {
             for record in hold.records().take_while(|_| hold.has_keys) {
                 self.note(key_of(&record.map_err(damaged)?), unit, true);
             }
-            // These are the keys of overdue records, and of cancels that have a message id. Other cancels leave nothing in the log if no record is held.
+            // These are the keys of records that were stored at once, and of cancels that have a message id.
             for record in hold.replaced_records() {
                 let record = record.map_err(damaged)?;
                 self.note(key_of(&record), unit, record.last_header(CANCEL).is_none());
@@ -162,7 +162,7 @@ impl KeyHistory {
                 header.records_count,
             ) {
                 let record = record.map_err(|_| unreadable())?;
-                // A visible record keeps the quotation marks around its key.
+                // A record of a replay job or of an earlier release has kept its key, with its quotation marks.
                 self.note(key_of(&record), unit, true);
                 self.note(
                     key_of(&record).map(|key| HeaderRules::default().schedule_key(key)),

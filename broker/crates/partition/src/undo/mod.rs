@@ -52,7 +52,7 @@ pub struct CopyCounts {
     pub copied: i64,
     /// The partition has had a copy before.
     pub duplicate: i64,
-    /// The schedule key has had another record since.
+    /// The schedule key has had another record since, or the producer has cancelled the record, too.
     pub key_changed: i64,
     /// The delivery time has passed.
     pub overdue: i64,
@@ -138,6 +138,20 @@ impl Originals {
             }
         }
         all
+    }
+
+    /// Returns the values of the cancelled records whose keys were not used again.
+    #[cfg(test)]
+    pub(crate) fn unchanged_values(&self) -> Vec<String> {
+        let history = &self.scan.as_ref().unwrap().history;
+        let unchanged = self.records.iter().filter(|original| {
+            let cancel = original.held.schedule_key().zip(original.cancelled_at);
+            !cancel.is_some_and(|(key, at)| history.has_changed(key, at))
+        });
+        let values = unchanged.filter_map(|original| original.held.record.value.as_deref());
+        values
+            .map(|value| String::from_utf8_lossy(value).into())
+            .collect()
     }
 
     /// Lets the copies of these records keep their message ids.
@@ -300,6 +314,8 @@ impl CopyTarget<'_> {
             let cancel = key.zip(copy.cancelled_at);
             let count = if copy.is_duplicate(&taken, self.resent_below) {
                 &mut counts.duplicate
+            } else if copy.cancelled_at.is_some() && state.is_id_undecided(copy.held.id) {
+                return Err(HeldError::KeyUndecided);
             } else if let Some(key) = key
                 && (cancel.is_some_and(|(key, at)| history.has_changed(key, at))
                     || self.held_elsewhere.contains(key)

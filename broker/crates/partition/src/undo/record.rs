@@ -7,7 +7,7 @@ use kafka_compat::{
     message_ids::{MessageId, MessageIdHash},
     record_headers::{COPIED_ID, ChronosHeaders, HeaderRefused, MESSAGE_ID, REPEAT_STATE},
 };
-use recurrence::{PAUSED_DUE, State, Zones};
+use recurrence::{State, Zones};
 use storage::{batch::HEADER_LEN, record::Record};
 
 use crate::{TopicConfig, held::read::HeldRecord};
@@ -115,22 +115,12 @@ impl Original {
         let mut is_left_out = held.due.0 < now.0 && overdue != Overdue::Deliver;
         if is_left_out
             && overdue == Overdue::Drop
-            && let Ok(Some((schedule, mut occurrence))) = held.recurring(zones)
+            && let Ok(Some((schedule, occurrence))) = held.recurring(zones)
         {
-            let was_paused = occurrence.state.is_paused;
-            (occurrence.state.is_paused, occurrence.state.gap) =
-                (true, occurrence.state.gap.filter(|gap| gap.to > now.0));
-            let next = schedule
-                .without_gap(schedule.resume(occurrence, now.0), now.0)
-                .held;
-            let next = if was_paused {
-                schedule.pause(next, now.0)
-            } else {
-                next
-            };
+            let next = schedule.without_due(occurrence, now.0);
             set_header(&mut held.record, REPEAT_STATE, next.state.to_string());
             // A schedule without further occurrences stays cancelled, so that another copy can deliver the missed ones.
-            (held.due, is_left_out) = (DueTime(next.due), schedule.has_ended(next.state));
+            (held.due, is_left_out) = (DueTime(next.due), schedule.has_ended(&next.state));
         }
         let keeps_id = keeps_id
             && held
@@ -161,7 +151,7 @@ pub(super) fn check(
     headers.deadline().map_err(text)?;
     let recurring = held.recurring(&config.zones).map_err(text)?;
     let latest_due = if recurring.is_some() {
-        PAUSED_DUE
+        DueTime::PAUSED.0
     } else {
         latest_due
     };
@@ -172,7 +162,7 @@ pub(super) fn check(
     } else if headers.cancelled().map_err(text)?.is_some() {
         "a cancel cannot be held"
     } else if held.repeats()
-        && !recurring.is_some_and(|(_, occurrence)| key.is_some() && is_possible(occurrence.state))
+        && !recurring.is_some_and(|(_, occurrence)| key.is_some() && is_possible(&occurrence.state))
     {
         "the schedule has no key, or its state is not valid"
     } else if !(0..=latest_due).contains(&held.due.0) && held.due != DueTime::SET_ASIDE {
@@ -184,8 +174,8 @@ pub(super) fn check(
 }
 
 /// Returns whether the numbers of a state are small enough that the calculations of a schedule do not overflow.
-pub(super) fn is_possible(state: State) -> bool {
-    let gap = state.gap.into_iter().flat_map(|gap| [gap.from, gap.to]);
+pub(super) fn is_possible(state: &State) -> bool {
+    let gap = state.gaps.iter().flat_map(|gap| [gap.from, gap.to]);
     let delivered = i64::try_from(state.delivered).unwrap_or(-1);
     gap.chain([state.planned, state.last, delivered])
         .all(|number| (0..=DueTime::SET_ASIDE.0).contains(&number))

@@ -1,6 +1,6 @@
 //! Gives the batch of one partition to its leader, and makes the response.
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
 use common::{
     blocking::run_in_place,
@@ -43,9 +43,6 @@ use crate::{
     Broker,
     key_placements::{Admission, Sender},
 };
-
-/// A batch that waits beyond its deadline checks so often whether this node still leads its partition.
-const LEADER_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The part of a request that holds for all batches.
 #[derive(Clone, Copy)]
@@ -228,7 +225,9 @@ async fn append_records(
     config: &TopicConfig,
     (records, guard): (Option<bytes::Bytes>, Option<Guard>),
 ) -> (TimestampMs, Result<AppendedBatch, ProduceError>) {
-    let (broker, mut deadline) = (request.broker, request.deadline);
+    let Request {
+        broker, deadline, ..
+    } = request;
     let mut admission = request.admission(partition);
     let mut newer = None;
     loop {
@@ -262,28 +261,38 @@ async fn append_records(
                 }
                 return (time.latest, Ok(appended));
             }
-            Some(Err(ProduceError::UndecidedCommands))
-                if keeps_waiting(request, (topic, partition), records.as_deref()) =>
-            {
-                deadline = Instant::now() + LEADER_CHECK_INTERVAL;
-            }
             Some(result) => return (time.latest, result),
             None => {}
         }
     }
 }
 
-/// Returns whether a batch with commands waits for a transaction beyond its deadline. Without sequences, the later requests of its connection would be
-/// appended before its retry: a cancel would overtake its own record.
-fn keeps_waiting(
+/// Waits while an open transaction has a message id of a batch without sequences. Returns whether it has waited.
+pub(super) async fn wait_for_ids(
     request: Request<'_>,
-    (topic, partition): (&Topic, &Partition),
-    records: Option<&[u8]>,
-) -> bool {
-    let header = records.and_then(|records| BatchHeader::parse(records).ok());
-    header.is_some_and(|header| !header.has_producer_id())
-        && (request.hung_up).is_some_and(|hung_up| !hung_up.is_cancelled())
-        && lookup::partition(request.broker, topic, partition.key.index, lookup::NO_EPOCH).is_ok()
+    topic: &Topic,
+    data: &PartitionProduceData,
+) -> Result<bool, ProduceError> {
+    let broker = request.broker;
+    let partition = lookup::partition(broker, topic, data.index, lookup::NO_EPOCH).ok();
+    let Some(partition) = partition.filter(|partition| partition.has_undecided_ids()) else {
+        return Ok(false);
+    };
+    let (config, time) = (partition.config(), broker.clock.bounds());
+    let batch = ProducedBatch {
+        registry: &broker.registry,
+        partition: &partition,
+        config: &config,
+        rules: &rules(request, (topic, &partition), &config, time),
+        admits: &|_| true,
+        guard: None,
+        acks_all: false,
+        lacks_replicas: false,
+        now: time.latest,
+        hung_up: request.hung_up,
+    };
+    // The box keeps the future of all other requests small.
+    Box::pin(batch.wait_for_ids(data.records.clone(), request.deadline)).await
 }
 
 /// Returns a partition that this node leads. Waits while a new one is being opened: if the batch were refused, the producer's next one
@@ -324,7 +333,6 @@ fn is_temporary(error: &ProduceError) -> bool {
         ProduceError::Log(AppendError::SequenceGap { .. }) | ProduceError::Limit(_) => false,
         ProduceError::Log(error) => error_code::of_append(error).is_retriable(),
         ProduceError::Undecided
-        | ProduceError::UndecidedCommands
         | ProduceError::TooManyIds
         | ProduceError::TooFewReplicas
         | ProduceError::NotAdmitted(_) => true,
@@ -358,10 +366,10 @@ fn refused_by(partition: &Partition, index: i32, error: ProduceError) -> Outcome
             outcome.answer.error_message = Some(StrBytes::from_string(why));
             outcome
         }
-        ProduceError::Undecided | ProduceError::UndecidedCommands => {
+        ProduceError::Undecided => {
             let mut outcome = Outcome::error(index, Kafka::RequestTimedOut);
             outcome.answer.error_message = Some(StrBytes::from_static_str(
-                "an open transaction has one of the message ids or schedule keys; see chronosctl txn list",
+                "an open transaction has one of the message ids; see chronosctl txn list",
             ));
             outcome
         }
@@ -381,6 +389,7 @@ fn rules(
     let settings = request.broker.config.get();
     let max_delay_ms = settings.schedule_max_delay_ms;
     let index = partition.key.index;
+    let is_paused = settings.backup.restore_pending || config.is_paused();
     let mut headers = topic.header_rules();
     headers.sets_aside &= request.may_set_aside;
     RecordRules {
@@ -390,9 +399,9 @@ fn rules(
             latest_ms: time.latest.0,
             is_disputed: time.agreement == Agreement::Disputed,
         },
-        keeps_overdue_commands: false,
+        keeps_commands: false,
         held_overdue: HeldOverdue {
-            from: (settings.backup.restore_pending.then_some(DueTime(i64::MIN)))
+            from: (is_paused.then_some(DueTime(i64::MIN)))
                 .or_else(|| partition.inbox_wait().holds_overdue_from()),
             unfired: Vec::new(),
         },

@@ -16,7 +16,9 @@ use super::{
 };
 use crate::{
     KeyChange,
-    held::{accept::accept, batch_changes::COMMANDS_MAX, settling::NextStep},
+    held::{
+        accept::accept, batch_changes::COMMANDS_MAX, change_request::Canceller, settling::NextStep,
+    },
 };
 
 pub(super) fn keyed(key: &dyn ToString, due: i64) -> Headers {
@@ -69,11 +71,6 @@ pub(super) fn id_of_key(world: &World, key: &str) -> Option<i64> {
     held.map(|held| held.id.0)
 }
 
-fn must_wait(sent: Result<impl std::fmt::Debug, String>) {
-    let why = sent.unwrap_err();
-    assert!(why.contains("an open transaction has one of"), "{why}");
-}
-
 #[tokio::test]
 async fn a_named_record_waits_for_the_marker_and_others_do_not() {
     for (marker, expected) in [(Commit, "2000 new"), (Abort, "100 old")] {
@@ -83,12 +80,58 @@ async fn a_named_record_waits_for_the_marker_and_others_do_not() {
         send_in(&world, 1, keyed(&"k", T0 + 2_000), "new");
         world.tick(T0 + 1_000);
         assert_eq!(delivered(&world), ["200 other"]);
-        must_wait(world.produce(&[(cancel_by_key(), "")]));
         send(&world, keyed(&"other", T0 + HOUR), "later");
         world.end(1, marker);
         world.tick(T0 + 3_000);
         assert_eq!(delivered(&world), ["200 other", expected]);
     }
+}
+
+#[tokio::test]
+async fn a_command_outside_transactions_wins_at_once_and_only_over_earlier_ones() {
+    for (marker, by_grpc, restarts) in
+        (0..8).map(|case| ([Commit, Abort][case % 2], case & 2 > 0, case & 4 > 0))
+    {
+        let mut world = World::new();
+        for key in ["k", "replaced", "again"] {
+            send(&world, keyed(&key, T0 + 100), "old");
+            send_in(&world, 1, keyed(&key, T0 + 200), "overtaken");
+        }
+        if by_grpc {
+            assert!(change(&world, KeyChange::Cancel(Canceller::Program)));
+        } else {
+            send(&world, cancel_by_key(), "");
+        }
+        send(&world, keyed(&"replaced", T0 + 300), "outside");
+        send(&world, cancel_of_key(&"again"), "");
+        send_in(&world, 2, keyed(&"again", T0 + 2_000), "later");
+        world.end(2, Commit);
+        if restarts {
+            world = world.restarted(T0);
+        }
+        world.tick(T0 + 1_000);
+        assert_eq!(delivered(&world), ["300 outside"]);
+        world.end(1, marker);
+        world.tick(T0 + 3_000);
+        assert_eq!(delivered(&world), ["300 outside", "2000 later"]);
+        assert_eq!(world.pending(), 0);
+    }
+}
+
+#[tokio::test]
+async fn a_record_that_a_command_names_is_not_rescheduled() {
+    let world = World::new();
+    let id = ScheduleId(send(&world, every_second(), "v"));
+    send_in(&world, 1, every_second(), "v");
+    let request = ChangeRequest {
+        change: Change::MoveTo(DueTime(T0 + HOUR)),
+        expected: None,
+        request_id: b"r",
+    };
+    let reschedule = || world.partition.reschedule(id, request, world.now());
+    assert!(matches!(reschedule().await, Err(HeldError::KeyUndecided)));
+    world.end(1, Abort);
+    assert_eq!(reschedule().await.unwrap(), Outcome::Done);
 }
 
 /// The index of schedule keys survives a power loss that takes the last step.
@@ -169,9 +212,8 @@ async fn an_upsert_takes_over_unless_its_transaction_has_cancelled_the_schedule(
         if let Some(by_id) = cancels {
             let of_id = cancel_of_id(id_of_key(&world, "k").unwrap());
             send_in(&world, 1, if by_id { of_id } else { cancel_by_key() }, "");
-            // An upsert would take over from a schedule that may be cancelled, and a pause would hide it from a cancel by id.
-            must_wait(world.produce(&[(twice(), "other")]));
-            let paused = (world.partition).change_by_key(&KEY, KeyChange::Pause, b"", world.now());
+            // A pause would hide the schedule from the cancel.
+            let paused = (world.partition).change_by_key(&KEY, KeyChange::Pause, world.now());
             assert!(matches!(paused, Err(HeldError::KeyUndecided)));
         }
         send_in(&world, 1, twice(), "replaced");
@@ -275,6 +317,14 @@ async fn records_that_a_commit_would_drop_do_not_count_for_the_limits_of_the_top
     assert_eq!(held.size_for_limits().records, 1);
     assert_eq!(freed_by(cancel_of_id(id)), 0);
     assert_eq!(freed_by(keyed(&"own", T0 + HOUR)), 1);
+    // The key of a record that is undecided, or that a command names, has space for the next one.
+    send_in(&world, 2, keyed(&"foreign", T0 + HOUR), "v");
+    assert_eq!(freed_by(keyed(&"foreign", T0 + HOUR)), 1);
+    assert_eq!(freed_by(keyed(&"old", T0 + HOUR)), 1);
+    assert_eq!(freed_by(cancel_of_key(&"foreign")), 0);
+    // A cancel that has found nothing frees nothing.
+    send_in(&world, 2, cancel_of_id(id + 1), "");
+    assert_eq!(held.size_for_limits().records, 2);
 }
 
 #[tokio::test]

@@ -14,7 +14,7 @@ use storage::{
 use super::{
     commands::{cancel_of_id, cancel_of_key, id_of_key, keyed, send_in, settle_one},
     copied_forward::{retain, world},
-    recurring::Headers,
+    recurring::{Headers, send},
     *,
 };
 use crate::Partition;
@@ -124,15 +124,7 @@ impl Model {
         sent.offset = match sender {
             Some(sender) if self.settling.contains(&sender) => return,
             Some(sender) => send_in(world, self.producer(sender), headers, "v"),
-            None => match world.produce(&[(headers, "v")]) {
-                Ok(unit) => unit.base_offset.0,
-                Err(why) => {
-                    let is_undecided = |it: &Sent| matches!(it.fate, Fate::Undecided(_));
-                    let may_name = |it: &&Sent| it.key == sent.key || it.key.is_none();
-                    assert!(self.log.iter().filter(may_name).any(is_undecided), "{why}");
-                    return assert!(sent.key.is_some(), "{why}");
-                }
-            },
+            None => send(world, headers, "v"),
         };
         self.log.push(sent);
     }
@@ -288,7 +280,7 @@ fn step() -> impl Strategy<Value = Step> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(48))]
+    #![proptest_config(ProptestConfig::with_cases(64))]
     #[test]
     fn the_last_committed_command_in_the_log_wins(steps in prop::collection::vec(step(), 1..100)) {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();

@@ -51,7 +51,10 @@ async fn an_ended_schedule_is_remembered_until_a_cancel() {
     assert_eq!(remembered(&world), 1);
     send(&world, cancel_by_key(), "");
     assert_eq!(deliveries_of_upsert(&mut world, T0 + 2 * DAY), 2);
-    assert!(change(&world, KeyChange::Cancel));
+    assert!(change(
+        &world,
+        KeyChange::Cancel(crate::held::change_request::Canceller::Program)
+    ));
     assert_eq!(deliveries_of_upsert(&mut world, T0 + 3 * DAY), 2);
 }
 

@@ -15,6 +15,7 @@ mod reads;
 mod recurring;
 mod redirects;
 mod transactional;
+mod undo;
 mod waiting;
 
 use std::{collections::BTreeMap, sync::Arc};

@@ -72,9 +72,7 @@ fn first_headers(world: &World) -> Vec<String> {
 }
 
 pub(super) fn change(world: &World, change: KeyChange) -> bool {
-    let found = world
-        .partition
-        .change_by_key(&KEY, change, b"", world.now());
+    let found = world.partition.change_by_key(&KEY, change, world.now());
     found.unwrap().is_some()
 }
 
@@ -120,7 +118,15 @@ async fn a_schedule_is_paused_triggered_resumed_and_cancelled() {
     world.tick(T0 + 5_600);
     assert!(change(&world, KeyChange::Resume));
     world.tick(T0 + 6_000);
-    assert!(change(&world, KeyChange::Cancel) && !change(&world, KeyChange::Cancel));
+    assert!(
+        change(
+            &world,
+            KeyChange::Cancel(crate::held::change_request::Canceller::Program)
+        ) && !change(
+            &world,
+            KeyChange::Cancel(crate::held::change_request::Canceller::Program)
+        )
+    );
     world.tick(T0 + HOUR);
     assert_eq!(delivered(&world), ["1000 a", "5500 b", "6000 b"]);
     send(
@@ -130,7 +136,7 @@ async fn a_schedule_is_paused_triggered_resumed_and_cancelled() {
     );
     let refused = world
         .partition
-        .change_by_key(&KEY, KeyChange::Pause, b"", world.now());
+        .change_by_key(&KEY, KeyChange::Pause, world.now());
     assert!(matches!(refused, Err(HeldError::NotRecurring)));
     send(&world, cancel_by_key(), "");
     assert_eq!(world.pending(), 0);
@@ -255,14 +261,6 @@ async fn bad_headers_are_refused_and_nothing_is_stored() {
         (
             with(every_second(), "chronos-repeat-jitter", &"400d"),
             "366 days",
-        ),
-        (
-            with(
-                [every_second(), at(5_000)].concat(),
-                "chronos-repeat-until",
-                &(T0 + 999),
-            ),
-            "before the first",
         ),
         (
             with(every_second(), "chronos-deliver-spread", &"1m"),
@@ -471,7 +469,7 @@ fn check(steps: Vec<Step>) {
         let own = seen
             .values()
             .filter(|fired| fired.value == interval.to_string());
-        let expected: Vec<_> = (1..=(now - T0) / interval)
+        let expected: Vec<_> = (0..=(now - T0) / interval)
             .map(|n| T0 + n * interval)
             .collect();
         assert_eq!(own.map(|fired| fired.due).collect::<Vec<_>>(), expected);
@@ -489,4 +487,33 @@ proptest! {
         let _inside = runtime.enter();
         check(steps);
     }
+}
+
+#[tokio::test]
+async fn a_start_that_has_passed_counts_once_for_a_new_key() {
+    let mut world = World::new();
+    let started = || with(every_second(), "chronos-deliver-at", &(T0 - 10));
+    // The delivery of another record must not make the start count as delivered.
+    world.hold(T0 + 1);
+    world.tick(T0 + 1);
+    for headers in [started(), started(), cancel_by_key(), started()] {
+        send(&world, headers, "v");
+        world.tick(T0 + 1);
+    }
+    world.tick(T0 + 990);
+    assert_eq!(delivered(&world), ["1 v", "-10 v", "990 v"]);
+}
+
+#[tokio::test]
+async fn an_end_before_the_first_occurrence_ends_the_schedule() {
+    let mut world = World::new();
+    let started = with(every_second(), "chronos-deliver-at", &(T0 + 5_000));
+    send(&world, started.clone(), "v");
+    send(
+        &world,
+        with(started, "chronos-repeat-until", &(T0 + 4_000)),
+        "v",
+    );
+    world.tick(T0 + 9_000);
+    assert_eq!((delivered(&world).len(), world.pending()), (0, 0));
 }

@@ -150,7 +150,9 @@ def test_a_record_returns_until_retention_has_removed_its_last_hold(node: Node, 
 def test_an_undo_says_that_retention_has_removed_its_cancels(node: Node, name: str) -> None:
     create_topic(node.kafka, name, 1, {"segment.bytes": "1048576", "retention.bytes": "500000"})
     send(node, name, {"removed": LATER})
-    cancel_as_program(node, name, request := "mine", 0)
+    # A request id of this form says when the cancel began.
+    request = f"cancel-{now_ms()}-0"
+    cancel_as_program(node, name, request, 0)
     send(node, name, {str(number) * 600_000: {} for number in range(3)})
     wait_until("the first segment is removed", lambda: not list(node.partition_dir(name).glob("segments/*000000.log")), WAIT_S)
     assert not copy(node, name, "--request", request, fails="retention has removed a part")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import shutil
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
 from pathlib import Path
 
 import pytest
@@ -14,9 +15,9 @@ from harness.cluster import Cluster
 from harness.commands import records, refusal, rows
 from harness.fixtures import node_of_fixture
 from harness.node import Node
-from harness.probes import ask
 from harness.waiting import WAIT_S, now_ms, wait_until
 from harness.wire.batch import Record, batch
+from harness.wire.connection import Closed, Connection
 
 from .test_cancels import CANCEL, offsets
 from .test_copied_headers import AFTER, ID, KEY, fail_over, held
@@ -107,10 +108,12 @@ def test_a_request_without_sequences_that_waits_in_vain_appends_nothing(node: No
     begin(client, "t", ("aborted", {ID: "x"}))
     partitions = [{"Index": 1, "Records": batch([Record(None, b"plain")], timestamp=now_ms())}, {"Index": 0, "Records": batch([Record(None, b"waits", ((ID.encode(), b"x"),))], timestamp=now_ms())}]
     body = {"TransactionalId": None, "Acks": -1, "TimeoutMs": 200, "TopicData": [{"Name": "t", "PartitionData": partitions}]}
-    assert ask(node, "Produce", 7, body) is None
-    assert "has waited in vain for a transaction" in node.log()
+    with closing(Connection(node.host, node.port, WAIT_S)) as connection, pytest.raises(Closed):
+        connection.ask("Produce", 7, body)
+    wait_until("the node says why", lambda: "has waited in vain for a transaction" in node.log(), WAIT_S)
     client.abort_transaction(WAIT_S)
-    assert ask(node, "Produce", 7, {**body, "TimeoutMs": 30_000})
+    with closing(Connection(node.host, node.port, WAIT_S)) as connection:
+        connection.ask("Produce", 7, {**body, "TimeoutMs": 30_000})
     assert sorted(row["value"] for row in node.rows("consume", "t") if row["value"] != "aborted") == ["plain", "waits"]
 
 

@@ -102,6 +102,20 @@ def test_a_reschedule_waits_for_the_transaction_and_moves_its_record(cluster: Cl
     assert [record.value() for record in wait_until("the record is delivered", lambda: records(cluster, name), WAIT_S)] == [b"new"]
 
 
+def test_an_upsert_right_behind_a_committed_cancel_begins_anew(cluster: Cluster, name: str) -> None:
+    create_topic(cluster.bootstrap, name)
+    client, plain = transactional(cluster.bootstrap, name), producer(cluster.bootstrap, **{"linger.ms": 0})
+    schedules = [(f"v{number}", {KEY: str(number), "chronos-repeat": "@yearly"}) for number in range(5)]
+    offsets(cluster.bootstrap, name, *schedules)
+    for value, headers in schedules:
+        rows(cluster, "schedule", "pause", "-t", name, "-s", headers[KEY])
+        begin(client, name, ("", {KEY: headers[KEY], CANCEL: "key"}))
+        client.commit_transaction(WAIT_S)
+        plain.produce(name, value, headers=headers)
+        assert not plain.flush(WAIT_S)
+    assert len(held(cluster, name)) == len(schedules) and not rows(cluster, "schedule", "list", "-t", name, "--paused")
+
+
 def test_a_request_without_sequences_that_waits_in_vain_appends_nothing(node: Node) -> None:
     create_topic(node.kafka, "t", 2, ANY_PARTITIONER)
     client = transactional(node.kafka, "t")

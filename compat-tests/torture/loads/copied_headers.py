@@ -49,9 +49,8 @@ class CopiedHeaders(Load):
         """Sends a new record, and resends one without a deadline."""
         number, now = len(self.originals), now_ms()
         timing = self.rng.choice([{}, {AT: str(now - 60_000)}, {AT: str(now + 500)}, {AFTER: "500"}])
-        is_held = AFTER in timing or int(timing.get(AT, 0)) > now
-        # A held original has a key of its own, so that no other replaces it.
-        key = {KEY: f"held-{number}" if is_held else self.rng.choice(KEYS)} if self.rng.random() < 0.5 else {}
+        # A timer has a key of its own, so that no other replaces it. While deliveries are paused, an overdue one is held, too.
+        key = {KEY: f"timer-{number}" if timing else self.rng.choice(KEYS)} if self.rng.random() < 0.5 else {}
         deadline = {BY: str(now + DEADLINE_MS)} if timing and self.rng.random() < 0.5 else {}
         self.originals.append({ID: str(number), **timing, **key, **deadline})
         resent = self.rng.randint(max(0, number - 100), number)
@@ -78,9 +77,7 @@ class CopiedHeaders(Load):
         while self.later and self.later[0][0] < now_ms():
             _, message = self.later.popleft()
             self.copy(message)
-            # Beside a new delay, a schedule key acts again.
-            if not header(message, KEY):
-                self.copy(message, {AFTER: "300"})
+            self.copy(message, {AFTER: "300"})
 
     def unread(self) -> list[int]:
         """Returns the originals that the consumer has not got. A fault can let an original miss its deadline."""

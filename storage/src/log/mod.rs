@@ -80,4 +80,5 @@ pub use segment::{SEGMENT_HEADER_LEN, SegmentHeader};
 pub(crate) use segment::{file_name as segment_file_name, is_half_made};
 pub use state::producers::ProducerInfo;
 pub use state::transactions::{AbortedTransaction, FirstBatch, Guard};
+pub use state::undoable::KeptForUndo;
 pub use unit::{Appended, Frame, Origin, Unit};

@@ -8,6 +8,7 @@ pub mod broker;
 pub mod capacity;
 pub mod for_tests;
 pub mod key_placements;
+pub mod markers;
 pub mod schedule_calls;
 
 pub use self::broker::Broker;

@@ -136,7 +136,8 @@ impl Partition {
         let target = CancelTarget::Key(key.clone());
         let undecided = state.undecided_under(&target, Offset(i64::MAX));
         let (mut dropped, mut shown) = (Vec::new(), None);
-        for timer in undecided.iter().chain(&decided) {
+        let records = undecided.iter().chain(&decided);
+        for timer in records.clone() {
             if let Some(record) = Loader::new(&self.held).read(timer)?.filter(fits) {
                 dropped.push(*timer);
                 shown = Some(record);
@@ -154,8 +155,8 @@ impl Partition {
                 self.append_cancel(&mut state, &dropped, (request, Some(canceller)), now)?;
             cancel = Some(appended.unit_base);
         }
-        // An undecided command that is not overtaken drops nothing more. Its commit only tells an undo that the record is not wanted.
-        let overtakes = !undecided.is_empty() && undecided.iter().all(|it| dropped.contains(it));
+        // If a record of the key stays, so do the undecided commands: their commit must still replace it, or give it the key.
+        let overtakes = !undecided.is_empty() && dropped.len() == records.count();
         if overtakes || cancel.is_none() && canceller == Canceller::Program {
             self.append_cancel_commands(&mut state, vec![target], cancel, now)?;
         }

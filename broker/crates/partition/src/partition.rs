@@ -290,7 +290,8 @@ impl Partition {
             }
             let hold = self.held.checkpoint_for_removal(TimestampMs(now_ms))?;
             pin.set(hold.into_iter().chain(open_id).min());
-            Ok((pin.get().into_iter().chain(self.log.kept_for_undo(now_ms))).min())
+            let undoable = self.log.kept_for_undo(now_ms).map(|kept| kept.first_hold);
+            Ok(pin.get().into_iter().chain(undoable).min())
         };
         let mut retained = self.log.retain(rules, now_ms, &oldest_needed)?;
         // The segments that only an undo needs go by themselves.

@@ -11,6 +11,7 @@ use super::{
     hash_filter::HashFilter,
     key_map::{KeyHash, LastRecords},
     output::Output,
+    undoable::UndoableRecords,
 };
 use crate::{
     batch::{ATTR_DELETE_HORIZON, ATTR_TRANSACTIONAL, BatchHeader, BatchView, build_batch},
@@ -31,6 +32,7 @@ pub(super) struct Cleaner<'a> {
     pub(super) open: HashMap<i64, bool>,
     /// Schedule ids in HOLDs that stay. A FIRE of one of these records stays whole: without it a start would deliver the record again.
     pub(super) held_ids: HashFilter,
+    pub(super) undoable: UndoableRecords<'a>,
     /// Keys with an older value that stays, although a newer record may follow it. Their tombstones stay, too: without them the old value
     /// would be the key's last.
     pub(super) older_values: HashFilter,
@@ -174,7 +176,10 @@ impl Cleaner<'_> {
     ) -> Result<(), ReadError> {
         let entries = hold.entries.iter();
         let ids: Vec<_> = entries.map(|entry| (entry.id, entry.due)).collect();
-        let mut changed = !ids.is_empty() && !self.hooks.is_any_held(&ids)?;
+        // In this order, a record that is cancelled meanwhile is found either way.
+        let mut changed = !ids.is_empty()
+            && !self.hooks.is_any_held(&ids)?
+            && !self.undoable.may_have_any(ids.iter().map(|(id, _)| *id))?;
         let is_settled = changed || ids.is_empty();
         if !is_settled {
             for (id, _) in &ids {

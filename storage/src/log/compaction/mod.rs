@@ -13,7 +13,7 @@
 //!   `delete.retention.ms` after the first pass that found nothing else left of its transaction.
 //! - *Kept whole*: CANCELs, HOLDs with a record that is still held, and FIREs of other records of such a HOLD. All other HOLDs keep only
 //!   their offsets. Hidden frames never enter the map. If a FIRE is kept whole, the tombstones of its keys are kept, too.
-//! - *Undo*: for a day after an operator's cancel, a pass stops at the HOLD of the oldest cancelled record.
+//! - *Undo*: for a day after an operator's cancel, a pass ends before that CANCEL, and keeps the HOLDs of its records whole.
 //! - *Replicas*: a tombstone, marker or FIRE stays until all replicas have it, since they may have the records that it settles.
 //! - *A producer's last batch*: if its records are removed, a HOLD without entries keeps its header, so that the producer's sequences continue
 //!   (KIP-98).
@@ -29,6 +29,7 @@ mod key_map;
 mod output;
 mod state;
 mod swap;
+mod undoable;
 
 use std::{collections::HashMap, io, sync::Arc};
 
@@ -38,7 +39,7 @@ use common::units::{DueTime, Offset, ScheduleId};
 pub use self::key_map::BYTES_PER_KEY;
 use self::{
     aborted::AbortedTransactions, clean::Cleaner, hash_filter::HashFilter, key_map::KeyMap,
-    state::CleanState,
+    state::CleanState, undoable::UndoableRecords,
 };
 pub(super) use self::{output::removed_offsets, state::compacted_to, swap::finish};
 use super::{
@@ -160,7 +161,8 @@ impl Log {
         let committed = self.committed().high_watermark;
         let undecided = self.writer().state.producers.transactions.first_undecided();
         let committed = undecided.map_or(committed, |first| first.offset.min(committed));
-        let end = (self.kept_for_undo(now_ms)).map_or(committed, |kept| kept.min(committed));
+        let end =
+            (self.kept_for_undo(now_ms)).map_or(committed, |kept| kept.first_cancel.min(committed));
         let segments = Arc::clone(&self.segments.read());
         let mut closed = Vec::new();
         for pair in segments.windows(2) {
@@ -229,6 +231,7 @@ impl Log {
             aborted: &aborted,
             open: HashMap::new(),
             held_ids: HashFilter::default(),
+            undoable: UndoableRecords::of(self, now_ms),
             older_values: HashFilter::default(),
             map_end,
             replicated_to,

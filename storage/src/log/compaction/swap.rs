@@ -40,12 +40,7 @@ impl Log {
         let is_there = |(s, _): &Closed| segments.iter().any(|there| Arc::ptr_eq(there, s));
         // A replica that was added during the pass may have records without the tombstones, markers or FIREs that settle them.
         let lacks_fire = group.iter().any(|(segment, _)| self.lacks_fire(segment));
-        // An operator may have cancelled records of the group during the pass.
-        let kept = self.kept_for_undo(now_ms);
-        let is_undoable = group
-            .iter()
-            .any(|(_, end)| kept.is_some_and(|kept| kept < *end));
-        let is_needed = lacks_fire || is_undoable || self.replicated_to() < compacted_to;
+        let is_needed = lacks_fire || self.replicated_to() < compacted_to;
         if !is_open || is_needed || !group.iter().all(is_there) {
             return Ok(false);
         }

@@ -27,7 +27,7 @@ use super::{
     error::ReadError,
     log::{DeletedFile, Log, Status},
     segment::{SEGMENT_HEADER_LEN, file_name, first_offset_of, open::Segment, roll::UNFINISHED},
-    state::undoable::Undoable,
+    state::undoable::{KeptForUndo, Undoable},
 };
 use crate::{checkpoint, disk::Disk};
 
@@ -184,10 +184,21 @@ impl Log {
         Ok(retained)
     }
 
-    /// Returns the first offset that the undo of an operator's recent cancel needs. Compaction ends there, and the caller of [`Self::retain`] must
-    /// keep it.
-    pub fn kept_for_undo(&self, now_ms: i64) -> Option<Offset> {
-        self.writer().state.undoable.first_needed(now_ms)
+    /// Returns the part of the log that the undo of an operator's recent cancels needs. The caller of [`Self::retain`] must keep it.
+    pub fn kept_for_undo(&self, now_ms: i64) -> Option<KeptForUndo> {
+        self.writer().state.undoable.kept(now_ms)
+    }
+
+    /// Returns the most bytes that [`Self::give_up_undo`] can free; `None` if nothing is kept for an undo.
+    pub fn undo_bytes(&self, is_compacted: bool, now_ms: i64) -> Option<u64> {
+        let kept = self.kept_for_undo(now_ms)?;
+        let start = self.offsets().log_start;
+        let segments = Arc::clone(&self.segments.read());
+        let freed = segments.array_windows().filter(|[_, next]| {
+            let end = next.first_offset;
+            (kept.first_hold < end && end <= start) || (is_compacted && kept.first_cancel < end)
+        });
+        Some(freed.map(|[segment, _]| segment.index.read().size).sum())
     }
 
     /// Lets retention and compaction remove the records of [`Self::kept_for_undo`].

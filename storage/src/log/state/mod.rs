@@ -88,7 +88,7 @@ impl LogState {
             self.forgets_end = self.log_end;
         }
         if let Some(from) = frame::CancelFrame::undo_from_of(first, first_body) {
-            self.undoable.add(from, first.max_timestamp);
+            self.undoable.add(from, base, first.max_timestamp);
         }
     }
 }

@@ -15,6 +15,17 @@ struct Day {
     last_ms: i64,
     /// The offset of the oldest HOLD of their records.
     from: i64,
+    /// The offset of the first CANCEL.
+    first_cancel: i64,
+}
+
+/// The part of a log that the undo of recent cancels needs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct KeptForUndo {
+    /// The oldest HOLD of the cancelled records.
+    pub first_hold: Offset,
+    /// The first CANCEL. From here on, the log shows whether their keys were used again.
+    pub first_cancel: Offset,
 }
 
 impl Day {
@@ -29,21 +40,24 @@ impl Undoable {
         *self == Self::default()
     }
 
-    /// Adds a cancel of records that lie at `from` or later.
-    pub(crate) fn add(&mut self, from: Offset, at_ms: i64) {
+    /// Adds the CANCEL at `cancel`, whose records lie at `from` or later.
+    pub(crate) fn add(&mut self, from: Offset, cancel: Offset, at_ms: i64) {
         let [even, odd] = &mut self.0;
         let day = if at_ms / DAY_MS % 2 == 0 { even } else { odd };
         let earlier = day.filter(|day| day.is_recent(at_ms));
         *day = Some(Day {
             last_ms: earlier.map_or(at_ms, |day| day.last_ms.max(at_ms)),
             from: earlier.map_or(from.0, |day| day.from.min(from.0)),
+            first_cancel: earlier.map_or(cancel.0, |day| day.first_cancel.min(cancel.0)),
         });
     }
 
-    /// Returns the first offset that an undo may need.
-    pub(crate) fn first_needed(&self, now_ms: i64) -> Option<Offset> {
+    pub(crate) fn kept(&self, now_ms: i64) -> Option<KeptForUndo> {
         let recent = self.0.iter().flatten().filter(|day| day.is_recent(now_ms));
-        recent.map(|day| Offset(day.from)).min()
+        Some(KeptForUndo {
+            first_hold: Offset(recent.clone().map(|day| day.from).min()?),
+            first_cancel: Offset(recent.map(|day| day.first_cancel).min()?),
+        })
     }
 }
 
@@ -56,13 +70,13 @@ mod tests {
         const HOUR_MS: i64 = DAY_MS / 24;
         let mut undoable = Undoable::default();
         for hour in 0..200 {
-            undoable.add(Offset(hour), hour * HOUR_MS);
-            let first = undoable.first_needed(hour * HOUR_MS).unwrap().0;
+            undoable.add(Offset(0), Offset(hour), hour * HOUR_MS);
+            let first = undoable.kept(hour * HOUR_MS).unwrap().first_cancel.0;
             assert!(
                 (hour - 48..=(hour - 23).max(0)).contains(&first),
                 "{first} at {hour}"
             );
         }
-        assert_eq!(undoable.first_needed(199 * HOUR_MS + DAY_MS), None);
+        assert_eq!(undoable.kept(199 * HOUR_MS + DAY_MS), None);
     }
 }

@@ -125,7 +125,7 @@ impl HeldRecords {
             if previous.is_none()
                 && let Some(first) =
                     (upsert.schedule).first_since_start(&upsert.first, now.0.max(fired_to))
-                && self.is_new_key(state, &upsert.key, first.due)
+                && self.is_new_key(state, &upsert.key, first.state.planned)
             {
                 return first;
             }
@@ -137,10 +137,10 @@ impl HeldRecords {
         planned.map(|()| missed).map_err(refused)
     }
 
-    /// Returns whether a key has had no schedule that can have delivered an occurrence with this due time. The index keeps the last record of a
+    /// Returns whether a key has had no schedule that can have delivered an occurrence with this planned time. The index keeps the last record of a
     /// key for a while after its end.
-    fn is_new_key(&self, state: &HeldState, key: &Bytes, due: i64) -> bool {
-        let may_have_delivered = |keyed: Keyed| keyed.repeats && keyed.due.0 >= due;
+    fn is_new_key(&self, state: &HeldState, key: &Bytes, planned: i64) -> bool {
+        let may_have_delivered = |keyed: Keyed| keyed.repeats && keyed.due.0 >= planned;
         !state.unwritten_keys.contains_key(key)
             && (self.keys.get(self.key, key))
                 .is_ok_and(|keyed| !keyed.is_some_and(may_have_delivered))

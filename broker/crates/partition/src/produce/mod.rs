@@ -4,7 +4,10 @@ mod duplicates;
 pub(crate) mod limits;
 
 use bytes::Bytes;
-use common::units::{DueTime, TimestampMs};
+use common::{
+    blocking::run_in_place,
+    units::{DueTime, TimestampMs},
+};
 use kafka_compat::records::{self, BatchReport, Checked, RecordRules, Refusal};
 use storage::{
     batch::BatchHeader,
@@ -48,6 +51,8 @@ pub struct ProducedBatch<'a> {
     pub acks_all: bool,
     /// Whether a batch that holds, replaces or cancels is refused, because too few replicas are in sync to commit it.
     pub lacks_replicas: bool,
+    /// Whether the caller has waited for the markers of committed transactions. See [`ProduceError::MayFollowCommit`].
+    pub follows_markers: bool,
     /// The time of the append.
     pub now: TimestampMs,
     /// Ends the wait for a transaction, because the producer has left.
@@ -84,6 +89,9 @@ pub enum ProduceError {
     Limit(String),
     /// An open transaction of another producer has one of the message ids, and has not ended in time.
     Undecided,
+    /// The batch upserts a schedule for which a transaction has a command. If that has committed, the upsert must continue from its result, and only the
+    /// coordinator knows.
+    MayFollowCommit,
     /// See [`ProducedBatch::lacks_replicas`].
     TooFewReplicas,
     /// No more message ids can be kept in memory.
@@ -146,6 +154,9 @@ impl ProducedBatch<'_> {
             }
             checked => checked?,
         };
+        if !self.follows_markers && self.overtakes_with_upsert(&checked) {
+            return Err(ProduceError::MayFollowCommit);
+        }
         let unfired = self.partition.held().unfired_among(&checked.overdue);
         if !unfired.is_empty() {
             // The box keeps the future of all other batches small.
@@ -156,6 +167,18 @@ impl ProducedBatch<'_> {
             }
         }
         self.append_checked(checked, deadline).await
+    }
+
+    /// Returns whether a batch outside transactions upserts a schedule for which a transaction has a command.
+    fn overtakes_with_upsert(&self, checked: &Checked) -> bool {
+        let held = self.partition.held();
+        let batch = checked.held.as_ref();
+        let batch = batch.filter(|it| !it.upserts.is_empty() && !it.original.is_transactional());
+        batch.is_some_and(|batch| {
+            let mut keys = batch.upserts.iter().map(|upsert| &upsert.key);
+            // The append reports an index that cannot be read.
+            run_in_place(|| keys.any(|key| held.is_key_undecided(key).unwrap_or(false)))
+        })
     }
 
     /// Appends the records, and holds the overdue ones with these due times, so that they do not overtake unfired records.

@@ -6,7 +6,10 @@ use common::{
     parallel::for_each_parallel,
     units::{Offset, TimestampMs},
 };
-use storage::log::{Needs, Retained};
+use storage::{
+    disk::DiskSpace,
+    log::{Needs, Retained},
+};
 use tokio_util::sync::CancellationToken;
 use tracing::debug;
 use tracing::{error, info, warn};
@@ -181,23 +184,58 @@ impl Registry {
         }
     }
 
-    /// Gives up the preallocated blocks of all logs, and the records that they keep for an undo, if the disk has little more than the reserve left.
-    /// Blocks on the disk.
+    /// Gives up the space that logs keep for later, as far as the disk needs it. Blocks on the disk.
     pub fn free_spare_space(&self) {
-        let disk = self.disk_space();
-        if disk.is_none_or(|disk| disk.keeps(RESERVES_LOW, 0)) {
+        let Some(disk) = self.disk_space() else {
+            return;
+        };
+        self.limit_undos(&disk);
+        if disk.keeps(RESERVES_LOW, 0) {
             return;
         }
         for (log, topic, partition) in self.logs() {
-            if log.kept_for_undo(self.now().0).is_some() {
-                log.give_up_undo();
-                warn!(%topic, partition, why = "the disk is low", "cancelled records are not kept for an undo");
-            }
             if let Err(error) = log.free_preallocated() {
                 warn!(%topic, partition, %error, "the log's preallocated blocks could not be freed");
             }
         }
     }
+
+    /// Lets all logs together keep no more bytes for undos than the disk has left. The largest ones give up first.
+    fn limit_undos(&self, disk: &DiskSpace) {
+        let (online, following) = (self.online(), self.following());
+        let led = (online.iter()).map(|it| {
+            (
+                it.log(),
+                &it.topic,
+                it.key,
+                it.config().compaction.is_some(),
+            )
+        });
+        let followed = (following.iter())
+            .map(|it| (&it.log, &it.topic, it.key, it.config.compaction.is_some()));
+        let now = self.now();
+        let mut keeping: Vec<_> = (led.chain(followed))
+            .filter_map(|(log, topic, key, is_compacted)| {
+                Some((log.undo_bytes(is_compacted, now.0)?, log, topic, key.index))
+            })
+            .collect();
+        keeping.sort_unstable_by_key(|(bytes, ..)| *bytes);
+        let fitting = count_that_fit(keeping.iter().map(|(bytes, ..)| *bytes), disk);
+        for (bytes, log, topic, partition) in keeping.split_off(fitting) {
+            log.give_up_undo();
+            warn!(%topic, partition, bytes, why = "the disk has too little free space", "cancelled records are not kept for an undo");
+        }
+    }
+}
+
+/// Returns how many of the first sizes the disk could take once more, without getting low.
+fn count_that_fit(sizes: impl Iterator<Item = u64>, disk: &DiskSpace) -> usize {
+    let sums = sizes.scan(0, |sum, bytes| {
+        *sum += bytes;
+        Some(*sum)
+    });
+    sums.take_while(|sum| disk.keeps(RESERVES_LOW, *sum))
+        .count()
 }
 
 /// Returns the items of a pass until the node is `stopped`. On a slow disk, a pass over all partitions takes minutes.
@@ -211,5 +249,25 @@ fn log_failed_checkpoint(partition: &Partition, written: io::Result<bool>) {
     {
         warn!(topic = %partition.topic, partition = partition.key.index, %error,
               "the timers' checkpoint failed; the next start replays more of the log");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn undos_keep_no_more_than_the_disk_has_left() {
+        const GIB: u64 = 1 << 30;
+        for (free, fitting) in [(20 * GIB, 3), (10 * GIB, 2), (GIB, 1), (GIB / 4, 0)] {
+            let disk = DiskSpace {
+                total: 100 * GIB,
+                free,
+            };
+            assert_eq!(
+                count_that_fit([0, 4 * GIB, 6 * GIB].into_iter(), &disk),
+                fitting
+            );
+        }
     }
 }

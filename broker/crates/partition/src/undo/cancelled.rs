@@ -32,6 +32,25 @@ const PAGE_BYTES_MAX: usize = 64 << 20;
 /// The records of some cancels, with `None` for those that are not wanted.
 type Records = BTreeMap<ScheduleId, Option<HeldRecord>>;
 
+/// The schedule keys of cancelled records, also of those that are not wanted, but without aborted ones.
+type Keys = BTreeMap<ScheduleId, KeyOfRecord>;
+
+struct KeyOfRecord {
+    key: Bytes,
+    /// Whether the transaction of the record is still open.
+    is_undecided: bool,
+}
+
+impl KeyOfRecord {
+    fn of(held: &HeldRecord) -> Option<(ScheduleId, Self)> {
+        let of_record = Self {
+            key: held.schedule_key()?.clone(),
+            is_undecided: false,
+        };
+        Some((held.id, of_record))
+    }
+}
+
 /// A request for cancelled records.
 pub struct Undo<'a> {
     /// The partition, which this node leads.
@@ -59,6 +78,7 @@ struct Page<'a> {
     next: Option<ScheduleId>,
     fits: &'a dyn Fn(&HeldRecord) -> bool,
     found: Records,
+    keys: Keys,
     bytes: usize,
 }
 
@@ -80,10 +100,12 @@ impl Undo<'_> {
             next: cancels.next().map(|(id, _)| id).or(scan.end_id),
             fits: self.fits,
             found: Records::new(),
+            keys: Keys::new(),
             bytes: 0,
         };
         page.load(self.partition.log(), &scan)?;
-        let originals = self.originals(scan, page.cancels, page.found, CopyCounts::default())?;
+        let records = (page.found, page.keys);
+        let originals = self.originals(scan, page.cancels, records, CopyCounts::default())?;
         Ok((originals, page.next))
     }
 
@@ -115,6 +137,7 @@ impl Undo<'_> {
         }
         let mut cancels = BTreeMap::new();
         let mut records = Records::new();
+        let mut keys = Keys::new();
         for Original { held, .. } in restored.records {
             if let Some(&cancel) = scan.cancels.get(&held.id) {
                 let held = HeldRecord {
@@ -122,10 +145,11 @@ impl Undo<'_> {
                     ..held
                 };
                 cancels.insert(held.id, cancel);
+                keys.extend(KeyOfRecord::of(&held));
                 records.insert(held.id, Some(held).filter(self.fits));
             }
         }
-        self.originals(scan, cancels, records, restored.counts)
+        self.originals(scan, cancels, (records, keys), restored.counts)
     }
 
     fn follow_redirects(&mut self) -> Result<(), HeldError> {
@@ -139,7 +163,7 @@ impl Undo<'_> {
         &self,
         mut scan: CancelScan,
         cancels: BTreeMap<ScheduleId, Cancel>,
-        mut records: Records,
+        (mut records, keys): (Records, Keys),
         counts: CopyCounts,
     ) -> Result<Originals, HeldError> {
         let config = self.partition.config();
@@ -148,18 +172,25 @@ impl Undo<'_> {
             counts,
             ..Originals::default()
         };
-        let keys = records
+        let wanted_keys = records
             .values()
             .flatten()
             .filter_map(HeldRecord::schedule_key);
         scan.history
-            .watch(keys, scan.first_unit.unwrap_or_default());
+            .watch(wanted_keys, scan.first_unit.unwrap_or_default());
         scan.history.catch_up(self.partition.log())?;
-        let newest = newest_of_keys(&cancels, &records);
+        let (undecided, committed): (Vec<_>, Vec<_>) =
+            keys.iter().partition(|(_, it)| it.is_undecided);
+        let newest_undecided = newest_of_keys(&cancels, &undecided);
+        let newest_committed = newest_of_keys(&cancels, &committed);
         for (id, cancel) in cancels {
+            let newer_among = |newest: &Newest<'_>| {
+                let key = &keys.get(&id)?.key;
+                (newest.get(&(key, cancel.unit)).copied()).filter(|newest| *newest > id)
+            };
             let is_replaced = |key: &Bytes| {
                 scan.history.is_replaced(key, cancel.unit)
-                    || newest.get(&(key.clone(), cancel.unit)) > Some(&id)
+                    || newer_among(&newest_committed).is_some()
             };
             let is_no_cancel = |held: &HeldRecord| {
                 held.schedule_key().is_some_and(is_replaced)
@@ -179,6 +210,9 @@ impl Undo<'_> {
                 }
                 Some(Some(_)) if cancel.is_undone => all.counts.duplicate += 1,
                 Some(Some(_)) if cancel.is_named_again => all.counts.key_changed += 1,
+                Some(Some(_)) if let Some(newer) = newer_among(&newest_undecided) => {
+                    return Err(HeldError::Undecided(newer));
+                }
                 Some(Some(held)) => all.records.push(Original {
                     held,
                     cancelled_at: Some(cancel.unit),
@@ -191,16 +225,16 @@ impl Undo<'_> {
     }
 }
 
-/// Returns the newest committed record of each key that a unit has dropped. A cancel also drops the records of open transactions, and such a record
-/// replaces the one before it if its transaction commits.
-fn newest_of_keys(
+/// The newest record of each key that a unit has dropped. A cancel also drops the records of open transactions, and such a record replaces the one
+/// before it if its transaction commits.
+type Newest<'a> = HashMap<(&'a Bytes, Offset), ScheduleId>;
+
+fn newest_of_keys<'a>(
     cancels: &BTreeMap<ScheduleId, Cancel>,
-    records: &Records,
-) -> HashMap<(Bytes, Offset), ScheduleId> {
-    let keyed = records.iter().filter_map(|(id, held)| {
-        let key = held.as_ref()?.schedule_key()?.clone();
-        Some(((key, cancels.get(id)?.unit), *id))
-    });
+    sorted: &[(&ScheduleId, &'a KeyOfRecord)],
+) -> Newest<'a> {
+    let keyed =
+        (sorted.iter()).filter_map(|&(id, it)| Some(((&it.key, cancels.get(id)?.unit), *id)));
     keyed.collect()
 }
 
@@ -267,7 +301,11 @@ impl Page<'_> {
             }
             Ok::<_, HeldError>(ControlFlow::Continue(()))
         })?;
+        for id in &uncommitted {
+            self.keys.remove(id);
+        }
         for id in undecided.into_values().flatten() {
+            self.keys.entry(id).and_modify(|it| it.is_undecided = true);
             // Only the command of a transaction drops such a record by its key, and a debounce always has some.
             if self.cancels.get(&id).is_some_and(|it| it.may_be_replaced) {
                 uncommitted.push(id);
@@ -298,6 +336,7 @@ impl Page<'_> {
                     created: entry.created,
                     record: detached(record?),
                 };
+                self.keys.extend(KeyOfRecord::of(&held));
                 let held = Some(held).filter(self.fits);
                 self.bytes += size(held.as_ref());
                 self.found.insert(entry.id, held);

@@ -42,6 +42,7 @@ use super::{
 use crate::{
     Broker,
     key_placements::{Admission, Sender},
+    markers,
 };
 
 /// The part of a request that holds for all batches.
@@ -230,6 +231,7 @@ async fn append_records(
     } = request;
     let mut admission = request.admission(partition);
     let mut newer = None;
+    let mut follows_markers = false;
     loop {
         let time = broker.clock.bounds();
         let topic = newer.as_deref().unwrap_or(topic);
@@ -243,6 +245,7 @@ async fn append_records(
             guard,
             acks_all: request.acks == ACKS_ALL,
             lacks_replicas: request.acks == ACKS_LEADER && lacks_replicas(broker, topic, partition),
+            follows_markers,
             now: time.latest,
             hung_up: request.hung_up,
         };
@@ -254,6 +257,14 @@ async fn append_records(
                     return (time.latest, Err(refusal.into()));
                 }
                 newer = broker.metadata.image().topic_by_id(topic.id).cloned();
+            }
+            Some(Err(ProduceError::MayFollowCommit)) => {
+                // Without an answer, the transaction counts as open.
+                let _ = Box::pin(timeout_at(deadline, markers::wait(broker, &[partition]))).await;
+                if request.hung_up.is_some_and(CancellationToken::is_cancelled) {
+                    return (time.latest, Err(ProduceError::Undecided));
+                }
+                follows_markers = true;
             }
             Some(Ok(appended)) => {
                 if appended.unit.duplicate_of.is_none() {
@@ -288,6 +299,7 @@ pub(super) async fn wait_for_ids(
         guard: None,
         acks_all: false,
         lacks_replicas: false,
+        follows_markers: true,
         now: time.latest,
         hung_up: request.hung_up,
     };
@@ -333,6 +345,7 @@ fn is_temporary(error: &ProduceError) -> bool {
         ProduceError::Log(AppendError::SequenceGap { .. }) | ProduceError::Limit(_) => false,
         ProduceError::Log(error) => error_code::of_append(error).is_retriable(),
         ProduceError::Undecided
+        | ProduceError::MayFollowCommit
         | ProduceError::TooManyIds
         | ProduceError::TooFewReplicas
         | ProduceError::NotAdmitted(_) => true,
@@ -366,7 +379,7 @@ fn refused_by(partition: &Partition, index: i32, error: ProduceError) -> Outcome
             outcome.answer.error_message = Some(StrBytes::from_string(why));
             outcome
         }
-        ProduceError::Undecided => {
+        ProduceError::Undecided | ProduceError::MayFollowCommit => {
             let mut outcome = Outcome::error(index, Kafka::RequestTimedOut);
             outcome.answer.error_message = Some(StrBytes::from_static_str(
                 "an open transaction has one of the message ids; see chronosctl txn list",

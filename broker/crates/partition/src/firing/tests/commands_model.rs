@@ -200,7 +200,8 @@ impl CompactionHooks for Hooks<'_> {
     }
 }
 
-fn compact(world: &World) {
+/// Returns whether a pass has run.
+pub(super) fn compact(world: &World) -> bool {
     let rules = CompactionRules {
         min_dirty_ratio: 0.0,
         min_lag_ms: 0,
@@ -214,7 +215,9 @@ fn compact(world: &World) {
     };
     let hooks = Hooks(&world.partition, world.now());
     let log = world.partition.log();
-    log.compact(&rules, world.now().0, &hooks).unwrap();
+    log.compact(&rules, world.now().0, &hooks)
+        .unwrap()
+        .is_some()
 }
 
 fn killed(world: World, loses_derived: bool) -> World {
@@ -248,7 +251,7 @@ fn check(steps: Vec<Step>) {
             Step::Fill => drop(world.produce(&[(Vec::new(), &"x".repeat(9_000))]).unwrap()),
             Step::Tick(hours) => now.0 += hours * HOUR,
             Step::Retain => drop(retain(&world, now.0)),
-            Step::Compact => compact(&world),
+            Step::Compact => _ = compact(&world),
             Step::Checkpoint => assert!(world.partition.held().checkpoint_timers(1, now).unwrap()),
             Step::Kill => world = killed(world, false),
             Step::LoseDerived => world = killed(world, true),

@@ -6,6 +6,7 @@ use storage::control::MarkerKind::{Abort, Commit};
 
 use super::{
     commands::{cancel_of_id, cancel_of_key, keyed, send_in},
+    commands_model::compact,
     copied_forward::{retain, world},
     recurring::{KEY, send},
     *,
@@ -13,6 +14,7 @@ use super::{
 use crate::{
     KeyChange,
     held::{
+        HeldError,
         change_request::Canceller::{Operator, Program},
         read::HeldRecord,
     },
@@ -21,6 +23,13 @@ use crate::{
 
 /// Returns the values of the records that an undo of all cancels would hold again.
 fn undone(world: &World) -> Vec<String> {
+    undone_among(world, &|_| true).unwrap()
+}
+
+fn undone_among(
+    world: &World,
+    fits: &dyn Fn(&HeldRecord) -> bool,
+) -> Result<Vec<String>, HeldError> {
     let undo = Undo {
         partition: &world.partition,
         cancels: Cancels {
@@ -30,10 +39,10 @@ fn undone(world: &World) -> Vec<String> {
             due: DueTime(0)..DueTime(i64::MAX),
         },
         from: ScheduleId(0),
-        fits: &|_| true,
+        fits,
         now: world.now(),
     };
-    undo.read(None).unwrap().0.unchanged_values()
+    Ok(undo.read(None)?.0.unchanged_values())
 }
 
 #[tokio::test]
@@ -84,8 +93,12 @@ async fn an_undo_takes_the_newest_committed_record_of_a_key() {
             } else {
                 send(&world, cancel_of_key(&"k"), "");
             }
+            let too_early = undone_among(&world, &|_| true);
+            assert!(matches!(too_early, Err(HeldError::Undecided(_))));
             world.end(1, marker);
             assert_eq!(undone(&world), [expected]);
+            let only_old = undone_among(&world, &|held| held.id.0 == 0).unwrap();
+            assert_eq!(only_old.len(), usize::from(expected == "old"));
         }
     }
     let world = World::new();
@@ -95,16 +108,36 @@ async fn an_undo_takes_the_newest_committed_record_of_a_key() {
     assert!(undone(&world).is_empty());
 }
 
+/// Closes the newest segment.
+fn fill(world: &World) {
+    for _ in 0..4 {
+        world.produce(&[(Vec::new(), &"x".repeat(9_000))]).unwrap();
+    }
+}
+
+#[tokio::test]
+async fn compaction_goes_on_beside_daily_cancels_and_keeps_only_their_records() {
+    let mut world = world();
+    let hold = |day: i64| ScheduleId(send(&world, keyed(&day, T0 + 30 * DAY), &day.to_string()));
+    let ids = [0, 1, 2].map(hold);
+    for (day, id) in (0..).zip(ids) {
+        world.tick(T0 + day * DAY);
+        fill(&world);
+        let cancelled = (world.partition)
+            .cancel_by(Operator, &[id], b"", world.now())
+            .await;
+        cancelled.unwrap();
+        fill(&world);
+        assert!(compact(&world));
+        assert_eq!(undone(&world), [day.to_string()]);
+    }
+}
+
 #[tokio::test]
 async fn retention_keeps_the_record_of_an_operators_cancel_for_a_day() {
     for (canceller, kept) in [(Operator, 1), (Program, 0)] {
         let mut world = world();
         let id = ScheduleId(send(&world, keyed(&"k", T0 + 30 * DAY), "v"));
-        let fill = |world: &World| {
-            for _ in 0..4 {
-                world.produce(&[(Vec::new(), &"x".repeat(9_000))]).unwrap();
-            }
-        };
         fill(&world);
         world.tick(T0 + 8 * DAY);
         // The record is copied forward.
@@ -122,9 +155,30 @@ async fn retention_keeps_the_record_of_an_operators_cancel_for_a_day() {
         let mut world = World::open_with(disk, T0 + 9 * DAY - 1, &SMALL_SEGMENTS, keys).unwrap();
         retain(&world, T0 + 9 * DAY - 1);
         assert_eq!(undone(&world).len(), kept);
+        let bytes = world.partition.log().undo_bytes(false, T0 + 9 * DAY - 1);
+        assert_eq!(
+            bytes.map(|bytes| bytes > 36_000),
+            (kept > 0).then_some(true)
+        );
         world.tick(T0 + 9 * DAY);
         retain(&world, T0 + 9 * DAY);
         assert!(undone(&world).is_empty());
+    }
+}
+
+#[tokio::test]
+async fn a_commit_replaces_the_record_that_a_cancel_by_filter_has_left() {
+    for (marker, delivered) in [(Commit, 0), (Abort, 1)] {
+        let mut world = World::new();
+        send(&world, keyed(&"k", T0 + 100), "old");
+        send_in(&world, 1, keyed(&"k", T0 + 200), "new");
+        world.tick(T0 + 100);
+        let fits = |held: &HeldRecord| held.due.0 == T0 + 200;
+        let cancelled = (world.partition).cancel_by_key(&KEY, (Operator, b""), &fits, world.now());
+        assert!(cancelled.unwrap().is_some());
+        world.end(1, marker);
+        world.tick(T0 + 200);
+        assert_eq!(world.delivered_ids().len(), delivered);
     }
 }
 

@@ -102,18 +102,21 @@ def test_a_reschedule_waits_for_the_transaction_and_moves_its_record(cluster: Cl
     assert [record.value() for record in wait_until("the record is delivered", lambda: records(cluster, name), WAIT_S)] == [b"new"]
 
 
-def test_an_upsert_right_behind_a_committed_cancel_begins_anew(cluster: Cluster, name: str) -> None:
-    create_topic(cluster.bootstrap, name)
-    client, plain = transactional(cluster.bootstrap, name), producer(cluster.bootstrap, **{"linger.ms": 0})
-    schedules = [(f"v{number}", {KEY: str(number), "chronos-repeat": "@yearly"}) for number in range(5)]
-    offsets(cluster.bootstrap, name, *schedules)
-    for value, headers in schedules:
-        rows(cluster, "schedule", "pause", "-t", name, "-s", headers[KEY])
-        begin(client, name, ("", {KEY: headers[KEY], CANCEL: "key"}))
-        client.commit_transaction(WAIT_S)
-        plain.produce(name, value, headers=headers)
-        assert not plain.flush(WAIT_S)
-    assert len(held(cluster, name)) == len(schedules) and not rows(cluster, "schedule", "list", "-t", name, "--paused")
+def test_an_upsert_right_behind_a_committed_cancel_begins_anew(node: Node) -> None:
+    create_topic(node.kafka, "t")
+    client, plain = transactional(node.kafka, "t"), producer(node.kafka, **{"linger.ms": 0})
+    schedule = {KEY: "z", "chronos-repeat": "@yearly"}
+    plain.produce("t", "old", headers=schedule)
+    assert not plain.flush(WAIT_S)
+    node.rows("schedule", "pause", "-t", "t", "-s", "z")
+    client.begin_transaction()
+    # So many keys take longer to settle than the ack of the commit waits, and the last one stays undecided longest.
+    for key in [*map(str, range(30_000)), "z"]:
+        client.produce("t", "", headers={KEY: key, CANCEL: "key"})
+    client.commit_transaction(WAIT_S)
+    plain.produce("t", "new", headers=schedule)
+    assert not plain.flush(WAIT_S)
+    assert [row["value"] for row in node.rows("schedule", "list", "-t", "t")] == ["new"] and not node.rows("schedule", "list", "-t", "t", "--paused")
 
 
 def test_a_request_without_sequences_that_waits_in_vain_appends_nothing(node: Node) -> None:

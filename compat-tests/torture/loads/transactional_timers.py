@@ -24,7 +24,8 @@ from ..load import COMPACTED, Load, Sent
 from .timers import CANCEL, DELAYS_MS, DELIVERED_S, KEY, PARTITIONS, key_in
 
 KEYS, SENDERS, TIMEOUT_MS = 60, 2, 10_000
-SCHEDULES = ("schedule a", "schedule b", "schedule c")
+# These record keys have the same partition with the partitioners of librdkafka and Java. Release 0.4.0 demands the latter for schedules.
+SCHEDULES = ("schedule c", "schedule e", "schedule f")
 # The weight of each end of a transaction.
 ENDS = {"commit": 7, "abort": 2, "fence": 1}
 
@@ -167,7 +168,9 @@ class TransactionalTimers(Load):
             value = f"{value} at {header(message, 'chronos-occurrence-at')}"
         self.arrived[value] += 1
         if self.arrived[value] > 1 or value.isdigit() and now_ms() < self.due_ms.get(value, 1 << 62):
-            self.wrong(f"{value} arrives twice or early, or is a cancel, at offset {message.offset()} of partition {message.partition()}")
+            commands = [command for command in self.commands if command.sent.value == value]
+            place = f"at {now_ms()}, offset {message.offset()} of partition {message.partition()}"
+            self.wrong(f"{value} arrives twice or early, or is a cancel: arrival {self.arrived[value]} {place}, {message.headers()}, {commands}")
 
     def is_committed(self, command: Command) -> bool:
         """Returns whether a command has taken effect."""

@@ -129,7 +129,8 @@ def test_commands_report_what_has_happened(node: Node) -> None:
 
 def test_an_overdue_record_does_not_overtake_one_with_its_time(node: Node) -> None:
     create_topic(node.kafka, "t", config={"chronos.schedule.max.deliveries.per.second": "1"})
-    due_ms, burst = now_ms() + 1500, [str(number) for number in range(100)]
+    due_ms = now_ms() + 1500
+    burst = [str(number) for number in range(100)]
     offsets(node.kafka, "t", *((value, {AT: str(due_ms)}) for value in burst))
     wait_until("the time has passed", lambda: now_ms() > due_ms, WAIT_S)
     offsets(node.kafka, "t", ("behind", {AT: str(due_ms)}), ("other", {AT: str(due_ms - 1)}))

@@ -104,7 +104,8 @@ def test_a_reschedule_waits_for_the_transaction_and_moves_its_record(cluster: Cl
 
 def test_an_upsert_right_behind_a_committed_cancel_begins_anew(node: Node) -> None:
     create_topic(node.kafka, "t")
-    client, plain = transactional(node.kafka, "t"), producer(node.kafka, **{"linger.ms": 0})
+    client = transactional(node.kafka, "t")
+    plain = producer(node.kafka, **{"linger.ms": 0})
     schedule = {KEY: "z", "chronos-repeat": "@yearly"}
     plain.produce("t", "old", headers=schedule)
     assert not plain.flush(WAIT_S)
@@ -194,7 +195,8 @@ def write_fixture(node: Node) -> None:
 
 def write_changes(node: Node) -> None:
     """Overtakes the command of an open transaction, cancels a record twice, and gives a schedule with overdue occurrences another rule."""
-    years, rule = {AFTER: "3000d"}, {KEY: "s", "chronos-repeat-missed": "all"}
+    years = {AFTER: "3000d"}
+    rule = {KEY: "s", "chronos-repeat-missed": "all"}
     create_topic(node.kafka, "t", config={PER_SECOND: "0", "chronos.dedup.window.ms": str(1 << 50)})
     offsets(node.kafka, "t", ("undone", years), ("cancelled twice", years), ("", {**rule, "chronos-repeat": "@every 1s", "chronos-deliver-at": str(now_ms() - 2500), "chronos-repeat-count": "2"}))
     node.rows("schedule", "cancel", "-t", "t", "0", "1")

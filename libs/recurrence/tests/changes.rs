@@ -463,7 +463,9 @@ proptest! {
         steps in prop::collection::vec((0..6_u8, 1..4_i64, any::<bool>(), 1..8_i64), 1..24),
     ) {
         let mut key = Key::with(&schedule("@hourly"));
-        let (mut hours, mut is_paused, mut occurrences) = (1, false, Vec::new());
+        let mut hours = 1;
+        let mut is_paused = false;
+        let mut occurrences = Vec::new();
         key.wait_until(30 * MINUTE);
         for (kind, every, is_interval, wait) in steps {
             match kind {

@@ -417,7 +417,8 @@ fn an_upsert_keeps_an_occurrence_that_waits_in_a_burst_or_for_its_jitter() {
     let (hourly, ten) = (schedule("0 * * * *"), at("01-01 10:00"));
     let held = hourly.first(ten - 1).unwrap();
     // The upsert has arrived before the burst, and gets the lock during it.
-    let (other, arrived) = (schedule("@every 1h"), ten - 1);
+    let other = schedule("@every 1h");
+    let arrived = ten - 1;
     let first = other.first(arrived).unwrap();
     assert_eq!(
         other

@@ -44,9 +44,7 @@ impl Partition {
             expected: None,
             request_id,
         };
-        let outcomes = self
-            .change_all(ids, (request, Some(canceller)), now)
-            .await?;
+        let outcomes = self.change_all(ids, request, Some(canceller), now).await?;
         let unfound = outcomes.iter().filter(|outcome| **outcome != Outcome::Done);
         self.metrics.without_effect(unfound.count() as u64, 0);
         Ok(outcomes)
@@ -115,14 +113,15 @@ impl Partition {
                 return Ok(Outcome::Done);
             }
         }
-        let outcomes = self.change_all(&[id], (request, None), now).await?;
+        let outcomes = self.change_all(&[id], request, None, now).await?;
         Ok(outcomes.first().copied().unwrap_or(Outcome::NotFound))
     }
 
     async fn change_all(
         self: &Arc<Self>,
         ids: &[ScheduleId],
-        (request, canceller): (ChangeRequest<'_>, Option<Canceller>),
+        request: ChangeRequest<'_>,
+        canceller: Option<Canceller>,
         now: TimestampMs,
     ) -> Result<Vec<Outcome>, HeldError> {
         let all_ids = ids.to_vec();
@@ -231,7 +230,8 @@ impl Partition {
                 }));
             }
         }
-        let (mut found, mut unfound) = (Vec::new(), Vec::new());
+        let mut found = Vec::new();
+        let mut unfound = Vec::new();
         let mut result = ChangeResult::default();
         for (id, hold_due) in next {
             let located = held.locate(*id, *hold_due, &places)?;
@@ -261,7 +261,7 @@ impl Partition {
             return Err(HeldError::TooManyMoved);
         }
         if !found.is_empty() {
-            let appended = self.append_cancel(&mut held, &found, (request, canceller), now)?;
+            let appended = self.append_cancel(&mut held, &found, request, canceller, now)?;
             result.committed_at = appended.committed_at.offset;
         } else if request.change != Change::Cancel && !unfound.is_empty() {
             // The request may be repeated for the record that its schedule key has now.
@@ -316,7 +316,8 @@ impl Partition {
         &self,
         held: &mut HeldState,
         found: &[TimerEntry],
-        (request, canceller): (ChangeRequest<'_>, Option<Canceller>),
+        request: ChangeRequest<'_>,
+        canceller: Option<Canceller>,
         now: TimestampMs,
     ) -> Result<AppendedUnit, HeldError> {
         let of_users = || found.iter().filter(|entry| !entry.key.is_bookkeeping());

@@ -81,7 +81,7 @@ impl Partition {
         now: TimestampMs,
     ) -> Result<Option<HeldRecord>, HeldError> {
         if let KeyChange::Cancel(canceller) = change {
-            return self.cancel_by_key(key, (canceller, b""), &|_| true, now);
+            return self.cancel_by_key(key, canceller, b"", &|_| true, now);
         }
         let (mut state, timer) = self.held.lock_key(key)?;
         check_decided(&state, key, timer.as_ref())?;
@@ -128,14 +128,16 @@ impl Partition {
     pub fn cancel_by_key(
         &self,
         key: &Bytes,
-        (canceller, request_id): (Canceller, &[u8]),
+        canceller: Canceller,
+        request_id: &[u8],
         fits: &dyn Fn(&HeldRecord) -> bool,
         now: TimestampMs,
     ) -> Result<Option<HeldRecord>, HeldError> {
         let (mut state, decided) = self.held.lock_key(key)?;
         let target = CancelTarget::Key(key.clone());
         let undecided = state.undecided_under(&target, Offset(i64::MAX));
-        let (mut dropped, mut shown) = (Vec::new(), None);
+        let mut dropped = Vec::new();
+        let mut shown = None;
         let records = undecided.iter().chain(&decided);
         for timer in records.clone() {
             if let Some(record) = Loader::new(&self.held).read(timer)?.filter(fits) {
@@ -152,7 +154,7 @@ impl Partition {
                 request_id,
             };
             let appended =
-                self.append_cancel(&mut state, &dropped, (request, Some(canceller)), now)?;
+                self.append_cancel(&mut state, &dropped, request, Some(canceller), now)?;
             cancel = Some(appended.unit_base);
         }
         // If a record of the key stays, so do the undecided commands: their commit must still replace it, or give it the key.

@@ -110,7 +110,8 @@ impl Schedule {
     /// Returns the last time of a cron rule from `first` up to `end`, and the number of those after `first`.
     fn last_of_cron(&self, first: i64, end: i64) -> (i64, u64) {
         let next = |after| Some(self.next(after)).filter(|next| *next <= end);
-        let (mut last, mut count) = (first, 0);
+        let mut last = first;
+        let mut count = 0;
         while count < COUNTED_MAX {
             let Some(later) = next(last) else {
                 return (last, count);

@@ -198,7 +198,9 @@ impl Upsert<'_> {
             Missed::All => SEARCHES_MAX,
             Missed::Latest | Missed::Skip => COUNTED_MAX,
         };
-        let (mut backlog, mut searches, mut left_out) = (Vec::new(), 0, 0);
+        let mut backlog = Vec::new();
+        let mut searches = 0;
+        let mut left_out = 0;
         // With `all`, each occurrence uses up one delivery of the count.
         let count = old.count.filter(|_| old.missed == Missed::All);
         let mut left = count.map_or(u64::MAX, |count| count.saturating_sub(state.delivered));

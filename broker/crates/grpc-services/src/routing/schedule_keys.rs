@@ -49,7 +49,8 @@ impl Cluster {
             }
             Err(status) => return response::<Q::Response>(Err(status)),
         };
-        let (mut attempts, mut searches) = (self.attempts(), Searches::default());
+        let mut attempts = self.attempts();
+        let mut searches = Searches::default();
         loop {
             let image = attempts.image();
             let moved = self

@@ -158,8 +158,10 @@ async fn change_in(
     change: KeyChange,
 ) -> Result<Result<Option<HeldRecord>, HeldError>, Status> {
     markers::when_decided(partition, || {
-        let (partition, key) = (Arc::clone(partition), key.clone());
-        let (fire, now) = (broker.fire.clone(), broker.clock.earliest());
+        let partition = Arc::clone(partition);
+        let key = key.clone();
+        let fire = broker.fire.clone();
+        let now = broker.clock.earliest();
         blocking(move || {
             let held = partition.change_by_key(&key, change, now);
             if matches!(held, Ok(Some(_))) {
@@ -189,7 +191,7 @@ pub(super) async fn cancel_matching(
                 let key = held.schedule_key().filter(|_| of.fits(&held));
                 counts.matched += i64::from(key.is_some());
                 if let Some(key) = key.filter(|_| !dry_run) {
-                    counts.cancelled += cancel_in(partition, key, (&of, &label), now)?;
+                    counts.cancelled += cancel_in(partition, key, &of, &label, now)?;
                 }
                 Ok(!ended.is_cancelled())
             })?;
@@ -208,11 +210,13 @@ pub(super) async fn cancel_if_matching(
     label: Bytes,
     key: &Bytes,
 ) -> Result<pb::BatchCancelScheduledMessagesResponse, Status> {
-    let (now, of, key) = (broker.now(), Arc::clone(&filter), key.clone());
+    let now = broker.now();
+    let of = Arc::clone(&filter);
+    let key = key.clone();
     let cancel = blocking(move || {
         let partitions = of.partitions.iter();
         partitions
-            .map(|partition| cancel_in(partition, &key, (&of, &label), now))
+            .map(|partition| cancel_in(partition, &key, &of, &label, now))
             .sum()
     });
     let cancelled = cancel.await?;
@@ -228,11 +232,12 @@ pub(super) async fn cancel_if_matching(
 fn cancel_in(
     partition: &Partition,
     key: &Bytes,
-    (filter, label): (&Filter, &[u8]),
+    filter: &Filter,
+    label: &[u8],
     now: TimestampMs,
 ) -> Result<i64, HeldError> {
     let fits = |held: &HeldRecord| filter.fits(held) && !ENDED.contains(&held.due);
-    let cancelled = partition.cancel_by_key(key, (Canceller::Operator, label), &fits, now)?;
+    let cancelled = partition.cancel_by_key(key, Canceller::Operator, label, &fits, now)?;
     Ok(cancelled.is_some().into())
 }
 

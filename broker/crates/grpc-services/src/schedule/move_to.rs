@@ -36,7 +36,8 @@ impl Service {
         change: Change,
         expected: Option<DueTime>,
     ) -> Result<(), Status> {
-        let (search, mut searches) = (request.take_search()?, Searches::default());
+        let search = request.take_search()?;
+        let mut searches = Searches::default();
         loop {
             if let Some(search) = search.clone() {
                 *request.name() = only_name(by_key::get(&self.broker, search).await?)?;
@@ -96,8 +97,10 @@ impl Service {
             }
         }
         let reschedule = || {
-            let (partition, request_id) = (Arc::clone(&partition), request_id.clone());
-            let (fire, now) = (self.broker.fire.clone(), self.now());
+            let partition = Arc::clone(&partition);
+            let request_id = request_id.clone();
+            let fire = self.broker.fire.clone();
+            let now = self.now();
             // A task of its own notifies the fire loop of the appended change even if the client goes away.
             let moved = tokio::spawn(async move {
                 let request = ChangeRequest {

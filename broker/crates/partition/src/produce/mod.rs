@@ -232,7 +232,8 @@ impl ProducedBatch<'_> {
         let Ok(Checked { ids, .. }) = records::check_produce(records, self.rules) else {
             return Ok(false);
         };
-        let (partition, mut has_waited) = (self.partition, false);
+        let partition = self.partition;
+        let mut has_waited = false;
         loop {
             let decided = partition.decided();
             let Ok(stored) = partition.stored_ids(&ids.found) else {

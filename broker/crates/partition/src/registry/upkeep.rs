@@ -1,21 +1,21 @@
 //! The upkeep of all open partitions: checkpoints, syncs, retention, and closing them.
 
-use std::io;
+use std::{io, sync::Arc};
 
 use common::{
     parallel::for_each_parallel,
-    units::{Offset, TimestampMs},
+    units::{Offset, PartitionKey, TimestampMs},
 };
 use storage::{
     disk::DiskSpace,
-    log::{Needs, Retained},
+    log::{Log, Needs, Retained},
 };
 use tokio_util::sync::CancellationToken;
 use tracing::debug;
 use tracing::{error, info, warn};
 
 use super::Registry;
-use crate::{message_ids::flush::flush_all, partition::Partition};
+use crate::{TopicConfig, message_ids::flush::flush_all, partition::Partition};
 
 /// Logs free their spare space when the disk has less than this many times the reserve left.
 const RESERVES_LOW: u64 = 2;
@@ -202,29 +202,44 @@ impl Registry {
 
     /// Lets all logs together keep no more bytes for undos than the disk has left. The largest ones give up first.
     fn limit_undos(&self, disk: &DiskSpace) {
-        let (online, following) = (self.online(), self.following());
-        let led = (online.iter()).map(|it| {
-            (
-                it.log(),
-                &it.topic,
-                it.key,
-                it.config().compaction.is_some(),
-            )
-        });
-        let followed = (following.iter())
-            .map(|it| (&it.log, &it.topic, it.key, it.config.compaction.is_some()));
         let now = self.now();
-        let mut keeping: Vec<_> = (led.chain(followed))
-            .filter_map(|(log, topic, key, is_compacted)| {
-                Some((log.undo_bytes(is_compacted, now.0)?, log, topic, key.index))
-            })
-            .collect();
-        keeping.sort_unstable_by_key(|(bytes, ..)| *bytes);
-        let fitting = count_that_fit(keeping.iter().map(|(bytes, ..)| *bytes), disk);
-        for (bytes, log, topic, partition) in keeping.split_off(fitting) {
-            log.give_up_undo();
-            warn!(%topic, partition, bytes, why = "the disk has too little free space", "cancelled records are not kept for an undo");
+        let led = (self.online().into_iter())
+            .filter_map(|it| UndoSpace::of(it.log(), &it.topic, it.key, &it.config(), now));
+        let followed = (self.following().into_iter())
+            .filter_map(|it| UndoSpace::of(&it.log, &it.topic, it.key, &it.config, now));
+        let mut spaces: Vec<_> = led.chain(followed).collect();
+        spaces.sort_unstable_by_key(|space| space.bytes);
+        let fitting = count_that_fit(spaces.iter().map(|space| space.bytes), disk);
+        for space in spaces.split_off(fitting) {
+            space.log.give_up_undo();
+            warn!(topic = %space.topic, partition = space.partition, bytes = space.bytes, why = "the disk has too little free space",
+                "cancelled records are not kept for an undo");
         }
+    }
+}
+
+/// The bytes that the log of a partition keeps for an undo.
+struct UndoSpace {
+    log: Arc<Log>,
+    topic: Arc<str>,
+    partition: i32,
+    bytes: u64,
+}
+
+impl UndoSpace {
+    fn of(
+        log: &Arc<Log>,
+        topic: &Arc<str>,
+        key: PartitionKey,
+        config: &TopicConfig,
+        now: TimestampMs,
+    ) -> Option<Self> {
+        Some(Self {
+            bytes: log.undo_bytes(config.compaction.is_some(), now.0)?,
+            log: Arc::clone(log),
+            topic: Arc::clone(topic),
+            partition: key.index,
+        })
     }
 }
 

@@ -104,8 +104,13 @@ impl Undo<'_> {
             bytes: 0,
         };
         page.load(self.partition.log(), &scan)?;
-        let records = (page.found, page.keys);
-        let originals = self.originals(scan, page.cancels, records, CopyCounts::default())?;
+        let originals = self.originals(
+            scan,
+            page.cancels,
+            page.found,
+            &page.keys,
+            CopyCounts::default(),
+        )?;
         Ok((originals, page.next))
     }
 
@@ -149,7 +154,7 @@ impl Undo<'_> {
                 records.insert(held.id, Some(held).filter(self.fits));
             }
         }
-        self.originals(scan, cancels, (records, keys), restored.counts)
+        self.originals(scan, cancels, records, &keys, restored.counts)
     }
 
     fn follow_redirects(&mut self) -> Result<(), HeldError> {
@@ -163,7 +168,8 @@ impl Undo<'_> {
         &self,
         mut scan: CancelScan,
         cancels: BTreeMap<ScheduleId, Cancel>,
-        (mut records, keys): (Records, Keys),
+        mut records: Records,
+        keys: &Keys,
         counts: CopyCounts,
     ) -> Result<Originals, HeldError> {
         let config = self.partition.config();

@@ -278,7 +278,7 @@ async fn append_records(
     }
 }
 
-/// Waits while an open transaction has a message id of a batch without sequences. Returns whether it has waited.
+/// Waits while an open transaction has a message id of a batch. Returns whether it has waited.
 pub(super) async fn wait_for_ids(
     request: Request<'_>,
     topic: &Topic,
@@ -289,7 +289,8 @@ pub(super) async fn wait_for_ids(
     let Some(partition) = partition.filter(|partition| partition.has_undecided_ids()) else {
         return Ok(false);
     };
-    let (config, time) = (partition.config(), broker.clock.bounds());
+    let config = partition.config();
+    let time = broker.clock.bounds();
     let batch = ProducedBatch {
         registry: &broker.registry,
         partition: &partition,
@@ -402,7 +403,12 @@ fn rules(
     let settings = request.broker.config.get();
     let max_delay_ms = settings.schedule_max_delay_ms;
     let index = partition.key.index;
-    let is_paused = settings.backup.restore_pending || config.is_paused();
+    let of_topic = config.record_rules(
+        &partition.topic,
+        index,
+        (time.latest.0, request.broker.clock.moved_ms()),
+        max_delay_ms,
+    );
     let mut headers = topic.header_rules();
     headers.sets_aside &= request.may_set_aside;
     RecordRules {
@@ -414,7 +420,8 @@ fn rules(
         },
         keeps_commands: false,
         held_overdue: HeldOverdue {
-            from: (is_paused.then_some(DueTime(i64::MIN)))
+            from: (settings.backup.restore_pending.then_some(DueTime(i64::MIN)))
+                .or(of_topic.held_overdue.from)
                 .or_else(|| partition.inbox_wait().holds_overdue_from()),
             unfired: Vec::new(),
         },
@@ -432,12 +439,7 @@ fn rules(
         headers,
         message_ids: partition.id_hash(),
         aliases: Arc::clone(&settings.schedule_header_aliases),
-        ..config.record_rules(
-            &partition.topic,
-            index,
-            (time.latest.0, request.broker.clock.moved_ms()),
-            max_delay_ms,
-        )
+        ..of_topic
     }
 }
 

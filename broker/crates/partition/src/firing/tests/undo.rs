@@ -49,7 +49,8 @@ fn undone_among(
 async fn an_undo_brings_back_nothing_that_its_producer_has_cancelled_since() {
     for way in 0..10 {
         let world = World::new();
-        let (partition, now) = (&world.partition, world.now());
+        let partition = &world.partition;
+        let now = world.now();
         let id = send(&world, keyed(&"k", T0 + HOUR), "v");
         if way == 0 {
             send_in(&world, 1, cancel_of_key(&"k"), "");
@@ -142,7 +143,8 @@ async fn retention_keeps_the_record_of_an_operators_cancel_for_a_day() {
         world.tick(T0 + 8 * DAY);
         // The record is copied forward.
         retain(&world, T0 + 8 * DAY);
-        let (partition, now) = (&world.partition, world.now());
+        let partition = &world.partition;
+        let now = world.now();
         assert!(partition.log().first_kept().0 > id.0);
         partition
             .cancel_by(canceller, &[id], b"", now)
@@ -150,7 +152,8 @@ async fn retention_keeps_the_record_of_an_operators_cancel_for_a_day() {
             .unwrap();
         fill(&world);
         retain(&world, T0 + 8 * DAY + HOUR);
-        let (disk, keys) = (world.disk.kill(), Arc::clone(&world.keys));
+        let disk = world.disk.kill();
+        let keys = Arc::clone(&world.keys);
         drop(world);
         let mut world = World::open_with(disk, T0 + 9 * DAY - 1, &SMALL_SEGMENTS, keys).unwrap();
         retain(&world, T0 + 9 * DAY - 1);
@@ -174,7 +177,7 @@ async fn a_commit_replaces_the_record_that_a_cancel_by_filter_has_left() {
         send_in(&world, 1, keyed(&"k", T0 + 200), "new");
         world.tick(T0 + 100);
         let fits = |held: &HeldRecord| held.due.0 == T0 + 200;
-        let cancelled = (world.partition).cancel_by_key(&KEY, (Operator, b""), &fits, world.now());
+        let cancelled = (world.partition).cancel_by_key(&KEY, Operator, b"", &fits, world.now());
         assert!(cancelled.unwrap().is_some());
         world.end(1, marker);
         world.tick(T0 + 200);
@@ -188,7 +191,7 @@ async fn a_cancel_by_filter_leaves_an_undecided_record_that_does_not_fit() {
     send(&world, keyed(&"k", T0 + 100), "old");
     let new = send_in(&world, 1, keyed(&"k", T0 + 200), "new");
     let fits = |held: &HeldRecord| held.due.0 < T0 + 200;
-    let cancelled = (world.partition).cancel_by_key(&KEY, (Operator, b""), &fits, world.now());
+    let cancelled = (world.partition).cancel_by_key(&KEY, Operator, b"", &fits, world.now());
     assert!(cancelled.unwrap().is_some());
     world.end(1, Commit);
     world.tick(T0 + 200);

@@ -19,7 +19,7 @@ KEPT_MS = 10_000
 DELIVERED_S = 60
 # The rule and the interval of each key.
 RULES = {"a": ("@every 1s", 1_000), "b": ("* * * * * *", 1_000), "c": ("*/3 * * * * *", 3_000), "d": ("@every 7s", 7_000)}
-PAUSED, RESTARTED = "paused", "restarted"
+PAUSED, RESTARTED, READY = "paused", "restarted", "ready"
 
 
 class Schedules(Load):
@@ -31,8 +31,12 @@ class Schedules(Load):
         self.create(self.name, self.CONFIG)
         self.planned: defaultdict[str, list[int]] = defaultdict(list)
         self.has_read_all = threading.Event()
-        self.begins_ms = now_ms() + 3_000
+        self.is_reading = threading.Event()
         p = self.producer()
+        self.go(self.follow, self.name, self.has_read_all, self.on_record)
+        # Compaction would remove the first occurrences unseen if the consumer started late.
+        wait_until("the consumer reads", lambda: self.reaches_consumer(p), DELIVERED_S)
+        self.begins_ms = now_ms() + 3_000
         for key in RULES:
             self.upsert(p, key)
         self.upsert(p, PAUSED, start_ms=self.begins_ms + 3_600_000)
@@ -40,7 +44,12 @@ class Schedules(Load):
         self.stored_ms = now_ms()
         self.world.ctl("schedule", "pause", "-t", self.name, "--schedule-key", PAUSED)
         self.go(self.repeat, p, lambda: self.change(p), 0.1)
-        self.go(self.follow, self.name, self.has_read_all, self.on_record)
+
+    def reaches_consumer(self, p: Producer) -> bool:
+        """Sends an ordinary record. Returns whether the consumer has got one."""
+        self.send(p, self.name, READY, key=READY)
+        self.flush(p)
+        return self.is_reading.wait(1)
 
     def upsert(self, p: Producer, key: str, start_ms: int | None = None) -> None:
         """Sends a schedule."""
@@ -60,6 +69,9 @@ class Schedules(Load):
             self.upsert(p, key)
 
     def on_record(self, message: Message) -> None:
+        if message.key() == READY.encode():
+            self.is_reading.set()
+            return
         key, planned = header(message, "chronos-occurrence-of"), int(header(message, "chronos-occurrence-at"))
         if key == PAUSED or not planned <= int(header(message, "chronos-due-at")) <= now_ms():
             self.wrong(f"occurrence {planned} of {key} is delivered early, at offset {message.offset()}")
@@ -69,7 +81,7 @@ class Schedules(Load):
 
     def halt(self) -> None:
         self.stop.set()
-        self.threads[0].join()
+        self.threads[1].join()
         ends_ms, p = now_ms(), self.producer()
         with suppress(TimeoutError):
             wait_until("the schedules continue", lambda: all(self.planned[key][-1:] > [ends_ms - ms] for key, (_, ms) in RULES.items()), DELIVERED_S, 0.5)

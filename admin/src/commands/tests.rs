@@ -15,7 +15,7 @@ const COMMANDS: &str = "
 topic create | name partitions replication-factor config | | t
 topic list | internal | |
 topic describe | name | | t
-topic delete | names dry-run | | t
+topic delete | names dry-run with-held | | t
 topic restore | name node-config backup at from allow-partial wait merge held-only overdue work-dir | | t
 topic alter | name config reset dry-run | | t -c a=b
 topic grow | name partitions dry-run | | t 2
@@ -62,7 +62,7 @@ forward pause | job | |
 forward resume | job | |
 forward seek | job to | | --to earliest
 forward redrive | job discard | |
-forward stop | job | |
+forward stop | job force | |
 forward run | topics to job prefix all-records config dead-letter-topic at-least-once progress-file until-input-ends | | t --to ADDRESS
 pull start | inbox from into back prefix dead-letter-topic at-least-once start overdue after key-is-schedule-key scheduler-headers wait-for-inbox job config replace external-worker | | t --from ADDRESS
 pull status | job | |
@@ -70,7 +70,7 @@ pull pause | job | |
 pull resume | job accept-duplicates skip-lost | |
 pull seek | job to | | --to earliest
 pull redrive | job discard | |
-pull stop | job | |
+pull stop | job force | |
 pull run | job until-input-ends | | --job j
 kubernetes update | stateful_set | | -
 kubernetes check | stateful_set wait | | -

@@ -146,7 +146,7 @@ impl Node {
         let (transactions, replay_jobs) =
             start_jobs(&context, (&clock, unmoved_clock), &mut tasks, &stopped);
         let auth = Arc::new(Auth::new(&config, listeners, metrics.security()));
-        let host = shares::ShareHost::new(&clock, &auth, &metadata);
+        let host = shares::ShareHost::new(&clock, &auth, &metadata, member.as_ref());
         let shares = host.start(&context, &metrics, &mut tasks, &stopped);
         let broker = Arc::new(Broker {
             node_id: config.node_id,

@@ -2,9 +2,11 @@
 
 use std::sync::Arc;
 
+use cluster::ClusterMember;
 use coordinators::{CoordinatorOptions, transaction::TransactionContext};
 use data_plane::auth::{Auth, Caller};
 use delivery::{DeliveryContext, Host, SharePartitions, StateStore};
+use futures::future::BoxFuture;
 use metadata::{Metadata, SHARE_GROUP_STATE};
 use parking_lot::Mutex;
 use scheduler::Clock;
@@ -17,17 +19,24 @@ use tokio_util::sync::CancellationToken;
 
 use super::tasks::Tasks;
 
-/// The clocks and the ACLs of this node.
+/// The clocks, the ACLs and the cluster of this node.
 #[derive(Debug)]
 pub(super) struct ShareHost {
     clock: Arc<dyn Clock>,
     auth: Arc<Auth>,
     metadata: Metadata,
+    member: Option<Arc<ClusterMember>>,
 }
 
 impl ShareHost {
-    pub(super) fn new(clock: &Arc<dyn Clock>, auth: &Arc<Auth>, metadata: &Metadata) -> Self {
+    pub(super) fn new(
+        clock: &Arc<dyn Clock>,
+        auth: &Arc<Auth>,
+        metadata: &Metadata,
+        member: Option<&Arc<ClusterMember>>,
+    ) -> Self {
         Self {
+            member: member.cloned(),
             clock: Arc::clone(clock),
             auth: Arc::clone(auth),
             metadata: metadata.clone(),
@@ -57,6 +66,8 @@ impl ShareHost {
             producer_ids: Arc::clone(&context.producer_ids),
             metrics: Arc::clone(metrics),
             dead_letter_lock: Mutex::default(),
+            known_starts: Mutex::default(),
+            given_up: Mutex::default(),
             stopped: stopped.clone(),
         });
         tasks.spawn(
@@ -80,5 +91,9 @@ impl Host for ShareHost {
         let caller =
             Caller::of_session(&self.auth, &self.metadata.image().access, user.clone(), "");
         caller.may(operation, Resource::topic(topic))
+    }
+
+    fn catch_up(&self) -> BoxFuture<'_, ()> {
+        Box::pin(data_plane::broker::catch_up(self.member.as_deref()))
     }
 }

@@ -17,6 +17,7 @@ mod retry;
 pub mod tasks;
 pub mod topic_patterns;
 pub mod units;
+pub mod work_queue;
 
 pub use self::{
     memory::{MemoryBudget, Reservation},

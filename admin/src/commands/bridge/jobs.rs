@@ -4,11 +4,12 @@ use std::process::ExitCode;
 
 use admin_client::grpc;
 use anyhow::bail;
-use output::{Format, confirm};
+use output::Format;
 use proto::admin::v1 as pb;
 
 use super::{
     describe::{self, pull_options},
+    first_report::wait_while,
     service::{Client, Direction, get},
 };
 
@@ -72,8 +73,22 @@ pub(crate) async fn stop(
     format: Format,
     direction: Direction,
     job: Option<String>,
+    force: bool,
 ) -> anyhow::Result<ExitCode> {
-    let job = find(&mut client, direction, job).await?;
+    let mut job = find(&mut client, direction, job).await?;
+    if !force {
+        let is_catching_up = |job: &pb::ForwardJob| {
+            let is_running = job.state() == pb::ForwardJobState::Running && job.problem.is_empty();
+            is_running && backlog(job).is_some()
+        };
+        job = wait_while(&mut client, job, is_catching_up).await?;
+        if let Some(backlog) = backlog(&job) {
+            bail!(
+                "the job {} {backlog}; let it catch up, pause it, or add --force",
+                job.job_id
+            );
+        }
+    }
     let same = if direction == Direction::Pull {
         "topics"
     } else {
@@ -84,18 +99,9 @@ Some(pull) if pull.back => format!(". The forward job {}.back keeps writing the 
 None if job.options.as_ref().is_some_and(|options| options.at_least_once) => ", but only on the node that ran its worker: on another one, it forwards everything again".into(),
 _ => String::new(),
 };
-    if job.deliveries_wait && confirm::is_possible() {
-        confirm::or_stop(&format!(
-            "The job {} has not read its inbox up to now. Without the job, held records are delivered although their cancels are unread. Stop it?",
-            job.job_id
-        ))?;
-    }
     delete(&mut client, &job).await?;
-    if let Some(pull) = pull_options(&job).filter(|pull| pull.wait_for_inbox()) {
-        output::warn(&format!(
-            "deliveries of {} no longer wait for the inbox, so unread cancels in {} can miss their records",
-            pull.topic, pull.inbox
-        ));
+    if let Some(backlog) = backlog(&job) {
+        output::warn(&format!("the job {} {backlog}", job.job_id));
     }
     output::note(
         format,
@@ -106,6 +112,27 @@ _ => String::new(),
         ),
     );
     Ok(ExitCode::SUCCESS)
+}
+
+/// Returns the loss that the stop of a job risks, unless the job is known to have caught up.
+fn backlog(job: &pb::ForwardJob) -> Option<String> {
+    let Some(pull) = pull_options(job) else {
+        let is_counted = job
+            .partitions
+            .iter()
+            .all(|partition| partition.leader_id.is_some());
+        let loss = "may have records left to forward, which retention can remove without the job";
+        return (job.lag.is_some() || !is_counted).then(|| loss.to_owned());
+    };
+    let is_reading = job.worker.is_some() && job.problem.is_empty() && !job.deliveries_wait;
+    let has_caught_up =
+        is_reading && (job.pull.as_ref()).is_some_and(|status| status.caught_up && !status.paused);
+    (!has_caught_up).then(|| {
+        format!(
+            "has not read {} up to now, and without the job, the held records of {} are delivered although their cancels are unread",
+            pull.inbox, pull.topic
+        )
+    })
 }
 
 pub(crate) async fn delete(client: &mut Client, job: &pb::ForwardJob) -> anyhow::Result<()> {
@@ -172,6 +199,37 @@ fn choose(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_job_has_a_backlog_unless_it_is_known_to_have_caught_up() {
+        let mut forward = pb::ForwardJob::default();
+        assert_eq!(backlog(&forward), None);
+        forward.partitions.push(pb::ForwardPartition::default());
+        assert!(
+            backlog(&forward).is_some(),
+            "no leader has counted the partition"
+        );
+
+        let mut pull = pb::ForwardJob {
+            options: Some(pb::ForwardJobOptions {
+                pull: Some(pb::PullOptions::default()),
+                ..Default::default()
+            }),
+            pull: Some(pb::PullStatus {
+                caught_up: true,
+                ..Default::default()
+            }),
+            ..Default::default()
+        };
+        assert!(
+            backlog(&pull).is_some(),
+            "the report is that of a lost worker"
+        );
+        pull.worker = Some(pb::ForwardWorker::default());
+        assert_eq!(backlog(&pull), None);
+        pull.deliveries_wait = true;
+        assert!(backlog(&pull).is_some());
+    }
 
     #[test]
     fn a_command_without_a_name_means_the_only_job_or_the_default_one() {

@@ -27,7 +27,7 @@ pub enum ForwardCommand {
         /// The job's name; shows its partitions, too [default: all jobs]
         job: Option<String>,
     },
-    /// Pause a job; the node keeps the records that are not forwarded yet, up to forward.retention.ms and forward.retention.bytes
+    /// Pause a job; the node keeps the records that are not forwarded yet
     Pause {
         /// The job's name [default: the job named default, or the only job]
         job: Option<String>,
@@ -45,6 +45,9 @@ pub enum ForwardCommand {
     Stop {
         /// The job's name [default: the job named default, or the only job]
         job: Option<String>,
+        /// Stop the job although it has not forwarded all records; retention can then remove them
+        #[arg(long)]
+        force: bool,
     },
     /// Run a worker in this process: write the delivered records of topics to another Kafka cluster until stopped
     Run(RunArgs),
@@ -85,6 +88,8 @@ pub(super) async fn run(
         ForwardCommand::Redrive(args) => {
             request::redrive(connect().await?, format, direction, args).await
         }
-        ForwardCommand::Stop { job } => jobs::stop(connect().await?, format, direction, job).await,
+        ForwardCommand::Stop { job, force } => {
+            jobs::stop(connect().await?, format, direction, job, force).await
+        }
     }
 }

@@ -13,6 +13,7 @@ pub(super) mod places;
 mod seek;
 mod setup;
 mod start_offsets;
+mod waits;
 
 use std::process::ExitCode;
 

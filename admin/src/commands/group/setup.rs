@@ -9,6 +9,7 @@ use admin_client::{
 };
 use anyhow::{Context, ensure};
 use clap::{Args, builder::NonEmptyStringValueParser};
+use common::work_queue::QUEUE_DEFAULTS;
 use jiff::{SignedDuration, Span, Timestamp, tz::TimeZone};
 use kafka_protocol::{
     error::ResponseError as Kafka,
@@ -23,6 +24,7 @@ use security::acl::{Operation, Resource};
 use super::{
     Target, described,
     seek::{self, Goal},
+    waits,
 };
 use crate::commands::settings::{self, SettingRow};
 
@@ -38,7 +40,7 @@ const DELETE: i8 = 1;
 /// The options of `chronosctl group setup`.
 #[derive(Debug, Args)]
 pub struct SetupArgs {
-    /// The share group; it need not exist yet
+    /// The share group. A new one begins at the first record, reads committed records, backs off from 1s on, and gets the dead-letter topic dlq.GROUP
     pub group: String,
     /// A topic whose records the group gets, even those from before its first fetch: from the first record on, unless --from says otherwise; may be given several times
     #[arg(short, long)]
@@ -151,7 +153,7 @@ pub(super) async fn run(
     format: Format,
     args: &SetupArgs,
 ) -> anyhow::Result<ExitCode> {
-    let (group, changes) = (&args.group, args.changes()?);
+    let (group, mut changes) = (&args.group, args.changes()?);
     let mut rows = settings::read(cluster, wire::GROUP, group).await?;
     ensure!(
         rows.iter().any(|row| row.setting == OFFSET_RESET),
@@ -177,13 +179,19 @@ pub(super) async fn run(
         );
         seek::partitions_of(cluster, &args.topic).await?;
     }
+    // The settings need no permission to describe the group, so an error is ignored.
+    let found = described::one(cluster, group).await;
+    let is_of_consumers = matches!(&found, Ok(Some(other)) if other.commits());
+    let may_be_new = !is_of_consumers && rows.iter().all(|row| row.source != "group");
+    if may_be_new && !(changes.is_empty() && args.topic.is_empty()) {
+        add_request_for_defaults(cluster, group, &mut changes).await?;
+    }
     if !changes.is_empty() {
         let applied = apply(cluster, format, group, &changes).await;
         applied.with_context(|| format!("cannot set up group {}", escape::line(group)))?;
         rows = settings::read(cluster, wire::GROUP, group).await?;
     }
-    // The settings need no permission to describe the group, so an error is ignored.
-    match described::one(cluster, group).await {
+    match found {
         Ok(Some(other)) if other.commits() => output::warn(&format!(
             "{} is a consumer group, which ignores these settings; choose another id, or use chronosctl group delete",
             escape::line(group)
@@ -205,7 +213,26 @@ pub(super) async fn run(
     }
     rows.retain(is_of_share_groups);
     output::rows(format, &rows)?;
+    waits::print(format, &rows);
     Ok(ExitCode::SUCCESS)
+}
+
+/// Lets the broker give a new group the defaults of a work queue, unless it refuses that request as Apache Kafka does.
+async fn add_request_for_defaults(
+    cluster: &mut Cluster,
+    group: &str,
+    changes: &mut Vec<Change>,
+) -> anyhow::Result<()> {
+    let request = (QUEUE_DEFAULTS.to_owned(), Some("true".to_owned()));
+    let (code, _) = alter(cluster, group, std::slice::from_ref(&request), true).await?;
+    if code.error() == Some(Kafka::InvalidConfig) {
+        output::warn(
+            "this broker has no defaults for work queues, so a new group gets only the settings that you name",
+        );
+    } else {
+        changes.push(request);
+    }
+    Ok(())
 }
 
 /// Returns where a group with these settings begins in a `--topic`.

@@ -64,6 +64,9 @@ pub enum PullCommand {
     Stop {
         /// The job's name [default: the only job]
         job: Option<String>,
+        /// Stop the job although it has not read its whole inbox; unread cancels then miss their records
+        #[arg(long)]
+        force: bool,
     },
     /// Run the worker of a job in this process, until stopped
     Run {
@@ -91,7 +94,9 @@ pub(in crate::commands) async fn run(
             let misplaced = misplaced_keys(target).await;
             return jobs::status(connect().await?, format, (Pull, &misplaced), job).await;
         }
-        PullCommand::Stop { job } => return jobs::stop(connect().await?, format, Pull, job).await,
+        PullCommand::Stop { job, force } => {
+            return jobs::stop(connect().await?, format, Pull, job, force).await;
+        }
         PullCommand::Seek(args) => {
             return request::seek(connect().await?, format, Pull, args).await;
         }

@@ -33,7 +33,7 @@ pub enum TopicCommand {
         /// The topic
         name: String,
     },
-    /// Delete topics
+    /// Delete topics; one with held records is refused
     Delete {
         /// The topics
         #[arg(required = true)]
@@ -41,6 +41,9 @@ pub enum TopicCommand {
         /// Show what would be deleted, and delete nothing (uses the admin API)
         #[arg(long)]
         dry_run: bool,
+        /// Also delete a topic that has held records or offline partitions, and say what is lost (uses the admin API)
+        #[arg(long)]
+        with_held: bool,
     },
     /// Bring a deleted topic back from the backup, with its settings, its records and the offsets of its groups (runs the chronosdb binary)
     Restore(RestoreArgs),

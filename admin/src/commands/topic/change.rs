@@ -14,7 +14,10 @@ use output::Format;
 use proto::admin::v1::{self as pb, topic_service_client::TopicServiceClient};
 use serde::Serialize;
 
-use crate::commands::confirm;
+use crate::commands::{
+    confirm,
+    outcome::{Outcome, report},
+};
 
 const TIMEOUT: Duration = Duration::from_mins(1);
 
@@ -45,7 +48,7 @@ pub enum TopicChange {
         #[arg(long)]
         dry_run: bool,
     },
-    /// Delete the first records of a partition; held records stay
+    /// Delete the first records of a partition, even if share groups or forward jobs still need them; held records stay
     Trim {
         /// The topic
         name: String,
@@ -133,12 +136,66 @@ pub(super) async fn would_delete(
             validate_only: true,
             ..pb::DeleteTopicRequest::default()
         };
-        let answer = client.delete_topic(request).await.map_err(grpc::to_error)?;
-        rows.push(row(answer.into_inner().topic));
+        let answer = client
+            .delete_topic(request)
+            .await
+            .map_err(grpc::to_error)?
+            .into_inner();
+        print_losses(&answer, true);
+        rows.push(row(answer.topic));
     }
     output::rows(format, &rows)?;
     was_dry(format, true);
     Ok(ExitCode::SUCCESS)
+}
+
+/// Deletes topics whatever they hold, and says what is lost.
+pub(super) async fn delete_with_held(
+    admin: &Endpoint,
+    format: Format,
+    names: Vec<String>,
+) -> anyhow::Result<ExitCode> {
+    let mut client = TopicServiceClient::new(grpc::connect(admin, Some(TIMEOUT)).await?);
+    let mut outcomes = Vec::with_capacity(names.len());
+    for name in names {
+        let request = pb::DeleteTopicRequest {
+            topic: name.clone(),
+            with_held: true,
+            ..pb::DeleteTopicRequest::default()
+        };
+        let answer = client.delete_topic(request).await;
+        let done = answer.map(|answer| print_losses(answer.get_ref(), false));
+        outcomes.push(Outcome::new(
+            name,
+            done.map_err(|status| grpc::to_error(status).to_string()),
+        ));
+    }
+    report(format, ("delete", "topic"), &outcomes)
+}
+
+/// Prints the work that goes with a topic.
+fn print_losses(deleted: &pb::DeleteTopicResponse, dry_run: bool) {
+    let topic = deleted.topic.clone().unwrap_or_default();
+    let held = (topic.held > 0).then(|| format!("{} held records", topic.held));
+    let offline = (topic.unavailable_partitions > 0).then(|| {
+        format!(
+            "the records and held records of {} offline partitions, which cannot be counted",
+            topic.unavailable_partitions
+        )
+    });
+    let losses = held.iter().chain(&offline).chain(&deleted.discarded_work);
+    print_discarded(&topic.name, losses, dry_run);
+}
+
+fn print_discarded<'a>(place: &str, losses: impl IntoIterator<Item = &'a String>, dry_run: bool) {
+    let verb = if dry_run {
+        "would discard"
+    } else {
+        "discarded"
+    };
+    for loss in losses {
+        output::warn(&format!("{place}: {verb} {loss}"));
+    }
 }
 
 /// Refuses to reset settings that a topic does not have. The node ignores them, as Kafka does, and a misspelled name would seem to work.
@@ -176,6 +233,11 @@ async fn end_of_trim(
     let answer = answer.map_err(grpc::to_error)?.into_inner();
     let (first, end) = (answer.previous_start_offset, answer.log_start_offset);
     if first < end {
+        print_discarded(
+            &format!("{}-{}", request.topic, request.partition),
+            &answer.discarded_work,
+            true,
+        );
         confirm::or_stop(&format!(
             "Without --before, this deletes all records of {}-{}, offsets {first} to {}. Continue?",
             request.topic,
@@ -250,6 +312,11 @@ pub(super) async fn run(
             }
             let answer = client.truncate_partition(request).await;
             let answer = answer.map_err(grpc::to_error)?.into_inner();
+            print_discarded(
+                &format!("{name}-{partition}"),
+                &answer.discarded_work,
+                dry_run,
+            );
             let trimmed = Trimmed {
                 topic: name,
                 partition,

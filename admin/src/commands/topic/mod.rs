@@ -53,7 +53,13 @@ pub(super) async fn run(
         TopicCommand::Delete {
             names,
             dry_run: true,
+            ..
         } => change::would_delete(&target.admin().await?, format, names).await,
+        TopicCommand::Delete {
+            names,
+            with_held: true,
+            ..
+        } => change::delete_with_held(&target.admin().await?, format, names).await,
         TopicCommand::Delete { names, .. } => {
             for name in &names {
                 ensure!(

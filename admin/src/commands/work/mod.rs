@@ -46,7 +46,7 @@ const HELP: &str = "The command gets the value on its standard input, and the va
 pub struct WorkArgs {
     /// The topic
     topic: String,
-    /// The share group. A new group gets only records that arrive from now on, unless `group setup` says otherwise
+    /// The share group. A new group begins at the first record, backs off, and gets the dead-letter topic dlq.GROUP
     #[arg(short, long)]
     group: String,
     /// How many commands run at once

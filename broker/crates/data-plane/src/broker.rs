@@ -25,6 +25,14 @@ use crate::{
 /// How long a request waits for the latest metadata. A controller on a slow link needs a few round trips.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// Gets the latest metadata from the controller, if the node is a `member` of a cluster, and a controller responds.
+pub async fn catch_up(member: Option<&ClusterMember>) {
+    if let Some(member) = member {
+        // The box keeps the futures of all requests small.
+        let _ = Box::pin(timeout(CATCH_UP_TIMEOUT, member.catch_up())).await;
+    }
+}
+
 /// The shared state of all request handlers. Each field locks what it has to by itself.
 #[derive(Debug)]
 pub struct Broker {
@@ -120,10 +128,7 @@ impl Broker {
 
     /// Gets the latest metadata from the controller. If none responds, this node continues with the image that it has.
     pub async fn catch_up(&self) {
-        if let Some(member) = &self.member {
-            // The box keeps the futures of all requests small.
-            let _ = Box::pin(timeout(CATCH_UP_TIMEOUT, member.catch_up())).await;
-        }
+        catch_up(self.member.as_deref()).await;
     }
 
     /// Gets the latest metadata, unless the image has all that an admin request names. Another node may have created a topic a moment ago.

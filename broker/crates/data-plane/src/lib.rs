@@ -10,5 +10,6 @@ pub mod for_tests;
 pub mod key_placements;
 pub mod markers;
 pub mod schedule_calls;
+pub mod waiting_work;
 
 pub use self::broker::Broker;

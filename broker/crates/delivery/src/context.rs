@@ -3,6 +3,7 @@
 use std::{fmt::Debug, sync::Arc};
 
 use coordinators::group::Groups;
+use futures::future::BoxFuture;
 use metadata::ProducerIds;
 use parking_lot::Mutex;
 use scheduler::Clock;
@@ -14,14 +15,16 @@ use settings::{
 use telemetry::Metrics;
 use tokio_util::sync::CancellationToken;
 
-use crate::state::StateStore;
+use crate::{GivenUpCounts, KnownStarts, state::StateStore};
 
-/// The clock and the ACLs of the node.
+/// The clock, the ACLs and the cluster of the node.
 pub trait Host: Debug + Send + Sync {
     /// Returns the clock of the node.
     fn clock(&self) -> &dyn Clock;
     /// Returns whether a user may do something with a topic.
     fn allows(&self, user: &Session, operation: Operation, topic: &str) -> bool;
+    /// Gets the latest metadata from the controller, if one responds.
+    fn catch_up(&self) -> BoxFuture<'_, ()>;
 }
 
 /// The parts of the node that share groups use.
@@ -41,6 +44,10 @@ pub struct DeliveryContext {
     pub metrics: Arc<Metrics>,
     /// Held from the search for a batch of dead letters until its append.
     pub dead_letter_lock: Mutex<()>,
+    /// The last known progress of the protected groups.
+    pub known_starts: Mutex<KnownStarts>,
+    /// The records that were given up without dead letters.
+    pub given_up: Mutex<GivenUpCounts>,
     /// Cancelled when the node stops.
     pub stopped: CancellationToken,
 }

@@ -9,8 +9,8 @@ use partition::Partition;
 use tokio::{runtime::Handle, time::sleep};
 
 use crate::{
-    context::DeliveryContext, dead_letters::Sender, key_reader::KeyReader,
-    share_partition::SharePartition, window::Holder, writer::Writer,
+    context::DeliveryContext, dead_letters::Sender, group_starts::WantedGroups,
+    key_reader::KeyReader, share_partition::SharePartition, window::Holder, writer::Writer,
 };
 
 /// How often a node looks for dead letters that an earlier leader has not sent.
@@ -44,14 +44,12 @@ impl SharePartitions {
     pub async fn resume_dead_letters(self: Arc<Self>) {
         let next = || async {
             sleep(RESUME_INTERVAL).await;
-            self.context.parking_groups().await
+            self.context.group_starts(WantedGroups::Protected).await
         };
         while let Some((groups, _)) = self.context.stopped.run_until_cancelled(next()).await {
-            for group in groups {
-                if let Some(id) = group.with_dead_letters
-                    && let Some(source) = self.context.store.led(group.key)
-                {
-                    self.open(&id.into(), &source);
+            for at in groups.into_iter().filter(|at| at.has_dead_letters) {
+                if let Some(source) = self.context.store.led(at.key) {
+                    self.open(&at.group.into(), &source);
                 }
             }
         }

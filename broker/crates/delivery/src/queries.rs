@@ -14,6 +14,7 @@ use tokio::time::timeout;
 
 use crate::{
     dead_letters::{Letter, LetterRequest},
+    group_starts::WantedGroups,
     reader::Reader,
     sessions::{Claim, Sessions},
     state::{LetterSet, StateStore, encode},
@@ -32,16 +33,20 @@ pub(crate) enum Query {
     NextClaim(String),
     /// Claims a member of a group.
     Claim(String, String, Claim),
+    /// Asks for the progress of groups. Only an upgraded cluster uses it.
+    Starts(WantedGroups),
 }
 
 impl Sessions {
     /// Answers the query of another node.
     pub async fn answer_query(&self, payload: &[u8]) -> Result<Payload, String> {
-        let store = &self.partitions.context.store;
+        let context = &self.partitions.context;
+        let store = &context.store;
         match postcard::from_bytes(payload).map_err(|e| e.to_string())? {
             Query::Redriven(topic) => encode(&store.redriven_here(topic).await),
             Query::Letters(request) => encode(&store.letters_here(&request)),
             Query::AppendTimes(positions) => encode(&store.append_times_here(&positions)),
+            Query::Starts(wanted) => encode(&context.group_starts_here(wanted).await),
             Query::NextClaim(group) => encode(&self.next_claim(&group)),
             Query::Claim(group, member, claim) => encode(&self.claim(&group, &member, claim)),
         }

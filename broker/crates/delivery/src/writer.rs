@@ -83,6 +83,14 @@ impl Writer<'_> {
         metrics.accepted.inc_by(counts.accepted);
         metrics.failed_tries.inc_by(counts.failed_tries);
         metrics.given_up.inc_by(counts.given_up);
+        if counts.without_letters > 0 {
+            let mut given_up = self.share.context.given_up.lock();
+            given_up.add(
+                &self.share.group,
+                self.share.key.topic,
+                counts.without_letters,
+            );
+        }
     }
 
     /// Fences earlier leaders, fits the progress to this log, and commits it. No record is handed out before.
@@ -94,8 +102,8 @@ impl Writer<'_> {
             .await
             .map_err(|_| Kafka::NotLeaderOrFollower)?;
         // Records that arrive during the load are behind the start of a group that begins at the latest.
-        let config = self.share.config();
-        let reader = Reader::new(&source, &config);
+        let mut config = self.share.config();
+        let mut reader = Reader::new(&source, &config);
         let mut loaded = self
             .call(&Operation::Load(self.share.key, self.share.epoch.0))
             .await?;
@@ -115,7 +123,16 @@ impl Writer<'_> {
             }
             progress
         } else {
-            let registry = &self.share.context.store.registry;
+            let context = &self.share.context;
+            // Another node may have stored the settings of a new group a moment ago. Without them, the group would skip all records.
+            if !(context.store.metadata.image().group_configs).contains_key(&*self.share.group) {
+                context.host.catch_up().await;
+            }
+            if self.share.config() != config {
+                config = self.share.config();
+                reader = Reader::new(&source, &config);
+            }
+            let registry = &context.store.registry;
             let now = TimestampMs(registry.now().0 - registry.moved_ms());
             Progress::at(blocking::run_in_place(|| {
                 reader.first_offset(config.offset_reset, now)

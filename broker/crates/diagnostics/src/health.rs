@@ -12,6 +12,7 @@ mod misplaced_keys;
 mod placement;
 mod reason;
 mod refills;
+mod waiting_work;
 
 use std::{collections::BTreeSet, fmt};
 
@@ -32,6 +33,7 @@ pub use self::{
     misplaced_keys::{MisplacedKeys, suggestions},
     reason::{Gravity, Reason},
     refills::FirstSync,
+    waiting_work::HeldBackTopic,
 };
 
 /// The most problems that are reported.

@@ -97,6 +97,13 @@ pub fn scrape(broker: &Broker, groups: &Census) -> Result<Vec<u8>, prometheus::E
         }
     }
     let metrics = &broker.metrics;
+    let held_back = health::HeldBackTopic::all(&online).into_iter();
+    metrics.set_held_back(held_back.map(|kept| {
+        (
+            [kept.topic.clone(), kept.by.to_string(), kept.command()],
+            kept.bytes,
+        )
+    }));
     let backup = broker.backups.status();
     metrics.backup.set(
         backup.map_or_default(|backup| backup.age),

@@ -20,7 +20,9 @@ use scheduler::Agreement;
 use serde::{Deserialize, Serialize};
 use telemetry::{Census, Rates, Usage, VisibleEnds};
 
-use super::health::{self, Certificate, HeaderFaults, KeySample, MisplacedKeys, Problem};
+use super::health::{
+    self, Certificate, HeaderFaults, HeldBackTopic, KeySample, MisplacedKeys, Problem,
+};
 use crate::build;
 
 /// The request for the visible ends instead of the report.
@@ -98,6 +100,10 @@ pub struct NodeReport {
     pub misplaced_keys: MisplacedKeys,
     /// The certificates of the listeners.
     pub certificates: Vec<Certificate>,
+    /// The expired records that the node keeps in the partitions that it leads.
+    pub held_back: Vec<HeldBackTopic>,
+    /// The records that share groups have given up without dead letters.
+    pub given_up: Vec<delivery::GivenUp>,
 }
 
 /// The reports of nodes, or why a node has sent none.
@@ -134,6 +140,8 @@ pub fn own(broker: &Broker) -> NodeReport {
         misplaced_keys: MisplacedKeys::of(broker, &all, sampled),
         rates: Some(all.iter().map(|p| p.metrics.rates()).sum()),
         certificates: Certificate::all(broker),
+        held_back: HeldBackTopic::all(&all),
+        given_up: broker.shares.context.given_up(),
         version: build::VERSION.into(),
         uptime_ms: i64::try_from(broker.metrics.uptime().as_millis()).unwrap_or(i64::MAX),
         resident_bytes: used.resident_bytes,

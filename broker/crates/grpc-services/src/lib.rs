@@ -7,7 +7,7 @@
 //! | [`access`] | logins, and the permissions that each method needs |
 //! | [`call_memory`], [`field_limits`] | limits of all calls together, and of each field |
 //! | [`measured`], [`deadline`], [`throttle`] | for all calls: metrics, the client's deadline, and pauses while Kafka clients need the CPU |
-//! | [`topic`], [`produce`], [`group`], [`kafka`] | topics and groups: they call the handlers of [`kafka_handlers`], so that both APIs have the same rules |
+//! | [`topic`], [`discarded_work`], [`produce`], [`group`], [`kafka`] | topics and groups: they call the handlers of [`kafka_handlers`], so that both APIs have the same rules |
 //! | [`self::delivery`], [`delivery_token`] | work queues |
 //! | [`schedule`] | held records |
 //! | [`replay`] | replay and replay jobs |
@@ -28,6 +28,7 @@ mod deadline;
 mod dedup;
 mod delivery;
 mod delivery_token;
+mod discarded_work;
 mod encoded;
 mod errors;
 mod field_limits;

@@ -14,6 +14,7 @@ use kafka_compat::protocol::messages::{
     delete_topics_request::DeleteTopicState,
     list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic},
 };
+use kafka_handlers::delete_topics::HeldRecords;
 use metadata::Topic;
 use partition::Slot;
 use prost::Message;
@@ -23,7 +24,7 @@ use tonic::{Code, Request, Response, Status};
 
 use super::{
     access::caller_of,
-    conversions,
+    conversions, discarded_work,
     errors::{invalid, is_not_leader, status, topic_not_found},
     idempotency::RequestCache,
     kafka::{self, only, text},
@@ -249,6 +250,7 @@ impl Service {
 
     async fn delete(
         self,
+        caller: Caller,
         request: pb::DeleteTopicRequest,
     ) -> Result<pb::DeleteTopicResponse, Status> {
         let topic = self.find(&request.topic)?;
@@ -273,7 +275,17 @@ impl Service {
             return Err(kafka::error_status(Kafka::TopicDeletionDisabled, None));
         }
         let deleted = self.to_proto(&topic);
+        let mut discarded_work = Vec::new();
+        if request.validate_only || request.with_held {
+            discarded_work =
+                Box::pin(discarded_work::of_topic(&self.broker, &caller, &topic)).await;
+        }
         if !request.validate_only {
+            let held = if request.with_held {
+                HeldRecords::Discard
+            } else {
+                HeldRecords::Keep
+            };
             let topic = DeleteTopicState::default()
                 .with_name(None)
                 .with_topic_id(topic.id);
@@ -283,6 +295,7 @@ impl Service {
                 &Caller::node(),
                 DELETE_TOPICS,
                 asked,
+                held,
             )
             .await;
             let gone = only(answer.responses)?;
@@ -290,6 +303,7 @@ impl Service {
         }
         Ok(pb::DeleteTopicResponse {
             topic: Some(deleted),
+            discarded_work,
         })
     }
 }
@@ -425,8 +439,8 @@ impl TopicService for Service {
         &self,
         request: Request<pb::DeleteTopicRequest>,
     ) -> Result<Response<pb::DeleteTopicResponse>, Status> {
-        let delete = |request| self.clone().delete(request);
         let caller = caller_of(&request);
+        let delete = |request| self.clone().delete(caller.clone(), request);
         let mut response = self
             .deleted
             .respond(request, |r| &r.request_id, delete)
@@ -535,6 +549,7 @@ impl TopicService for Service {
         &self,
         request: Request<pb::TruncatePartitionRequest>,
     ) -> Result<Response<pb::TruncatePartitionResponse>, Status> {
+        let caller = caller_of(&request);
         let request = request.into_inner();
         // The error of the Kafka handler would not name the cause.
         lookup::partitions_with_ends(&self.broker, &request.topic, &[request.partition])?;
@@ -557,12 +572,16 @@ impl TopicService for Service {
             );
             return Err(status(Code::OutOfRange, "OFFSET_OUT_OF_RANGE", why));
         }
+        let discarded =
+            discarded_work::of_trim(&self.broker, &caller, Arc::clone(&partition), Offset(first));
+        let discarded_work = Box::pin(discarded).await;
         if request.dry_run {
             let log = Arc::clone(partition.log());
             let start = move || log.start_without(Offset(first));
             let start = super::run_blocking(start).await?;
             return Ok(Response::new(pb::TruncatePartitionResponse {
                 previous_start_offset: before,
+                discarded_work,
                 log_start_offset: start.map_or(first.max(before), |start| start.0),
             }));
         }
@@ -582,6 +601,7 @@ impl TopicService for Service {
         Ok(Response::new(pb::TruncatePartitionResponse {
             previous_start_offset: before,
             log_start_offset: gone.low_watermark,
+            discarded_work,
         }))
     }
 }

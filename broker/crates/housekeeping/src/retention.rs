@@ -2,8 +2,9 @@
 
 use std::{sync::Arc, time::Duration};
 
-use data_plane::Broker;
+use data_plane::{Broker, waiting_work};
 use metadata::{BackupCommand, Command};
+use partition::{Protection, Protector};
 use storage::log::NeededRecords;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -39,36 +40,46 @@ pub(crate) async fn apply(broker: &Arc<Broker>) {
         return;
     }
     end_pause(broker).await;
-    let shares = &broker.shares.context;
-    let Some(by_shares) = shares.stopped.run_until_cancelled(shares.needed()).await else {
+    let stopped = &broker.shares.context.stopped;
+    let Some(of_work) = stopped
+        .run_until_cancelled(waiting_work::protections(broker))
+        .await
+    else {
         return;
     };
-    let retain = move |broker: &Broker| {
-        let by_jobs = broker.bridge_jobs.needed();
-        let image = broker.metadata.image();
-        let now = broker.now();
-        let paused_ms = |ms| image.backup.paused_ms(ms, now.0);
-        let longer = |needed: NeededRecords| NeededRecords {
-            retention_ms: (needed.retention_ms)
-                .map(|ms| ms.saturating_add(broker.clock.moved_ms()))
-                .map(|ms| ms.saturating_add(paused_ms(ms))),
-            ..needed
-        };
-        broker
-            .registry
-            .retain(&broker.shares.context.stopped, &|partition| {
-                let recent = recently_appended(broker, partition);
-                let rules = partition.config().retention;
-                let is_restored = rules.retention_ms.is_some_and(|ms| paused_ms(ms) > 0);
-                let restored = is_restored.then_some(NeededRecords {
-                    retention_ms: rules.retention_ms,
-                    retention_bytes: rules.retention_bytes,
-                    ..NeededRecords::ALL
+    let retain =
+        move |broker: &Broker| {
+            let image = broker.metadata.image();
+            let now = broker.now();
+            let paused_ms = |ms| image.backup.paused_ms(ms, now.0);
+            let longer = |ms: i64| {
+                let ms = ms.saturating_add(broker.clock.moved_ms());
+                ms.saturating_add(paused_ms(ms))
+            };
+            broker
+                .registry
+                .retain(&broker.shares.context.stopped, &|partition| {
+                    let recent = recently_appended(broker, partition);
+                    let rules = partition.config().retention;
+                    let is_restored = rules.retention_ms.is_some_and(|ms| paused_ms(ms) > 0);
+                    let restored = is_restored.then_some(NeededRecords {
+                        retention_ms: rules.retention_ms,
+                        retention_bytes: rules.retention_bytes,
+                        ..NeededRecords::ALL
+                    });
+                    let mut protections = of_work(partition);
+                    protections.extend(recent.into_iter().chain(restored).map(|records| {
+                        Protection {
+                            by: Protector::Consumers,
+                            records,
+                        }
+                    }));
+                    for Protection { records, .. } in &mut protections {
+                        records.retention_ms = records.retention_ms.map(longer);
+                    }
+                    protections
                 });
-                [by_jobs(partition), by_shares(partition), recent, restored]
-                    .map(|needed| needed.map(longer))
-            });
-    };
+        };
     on_disk(broker, retain).await;
 }
 

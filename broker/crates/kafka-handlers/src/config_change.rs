@@ -3,6 +3,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use common::work_queue::QUEUE_DEFAULTS;
 use data_plane::{
     Broker,
     api::error_code::{self, Kafka},
@@ -15,7 +16,7 @@ use settings::{Config, Kind, find_key, nearest, topic_config};
 
 use super::{
     authorized, auto_create::Refused, broker_logger, client_metrics_config, dead_letter_config,
-    group_config, key_placement, repeated::repeated, topic_name,
+    group_config, key_placement, repeated::repeated, topic_name, work_queue,
 };
 
 /// Resource types of Kafka's protocol.
@@ -190,7 +191,7 @@ impl Target {
     }
 
     /// Fails if the changes make the metadata too large. Settings above a limit can always shrink.
-    fn check_growth(&self, broker: &Broker, changes: &Changes) -> Result<(), Refused> {
+    pub(super) fn check_growth(&self, broker: &Broker, changes: &Changes) -> Result<(), Refused> {
         let after = self.own_after(broker, changes);
         if size(&after) <= size(&self.own(broker)) {
             return Ok(());
@@ -329,10 +330,26 @@ async fn change(
     if matches!(target, Target::Broker(_)) {
         authorize_forward_job(caller, &before, &changes)?;
     }
+    let is_group = matches!(target, Target::Group(_));
+    let wants_defaults = is_group
+        && changes
+            .remove(QUEUE_DEFAULTS)
+            .flatten()
+            .is_some_and(|flag| flag == "true");
     target.check(broker, &changes)?;
-    if matches!(target, Target::Group(_)) {
+    if is_group {
         dead_letter_config::check_and_set_owner(broker, caller, (name, &before), &mut changes)
             .await?;
+    }
+    if wants_defaults && work_queue::is_new(broker, name).await? {
+        Box::pin(work_queue::add_defaults(
+            broker,
+            caller,
+            name,
+            &mut changes,
+            validate_only,
+        ))
+        .await?;
     }
     let described = changes.iter().map(|(key, new)| {
         let is_secret = find_key(key).is_some_and(|key| matches!(key.kind, Kind::Secret));

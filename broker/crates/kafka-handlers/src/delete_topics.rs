@@ -1,5 +1,7 @@
 //! DeleteTopics (key 20): versions 1 to 6. From v6 on topics can be named by id, also together with others that are named by name.
 //!
+//! Unlike in Kafka, a topic with held records is refused: the tools of Kafka show it as empty.
+//!
 //! The response is sent when the deletion is committed to the metadata. The folders of the partitions are deleted in the background.
 
 use std::{collections::BTreeMap, sync::Arc};
@@ -9,7 +11,9 @@ use data_plane::{
     Broker,
     api::{error_code::Kafka, lookup},
     auth::Caller,
+    waiting_work,
 };
+use futures::{StreamExt, stream};
 use kafka_compat::protocol::{
     messages::{
         DeleteTopicsRequest, DeleteTopicsResponse, delete_topics_request::DeleteTopicState,
@@ -22,12 +26,22 @@ use security::acl::{Operation, Resource};
 
 use super::{
     authorized,
+    auto_create::Refused,
     repeated::repeated,
-    topic_changes::{self, Deadline, TopicChange},
+    topic_changes::{self, Deadline, PROPOSALS_MAX, TopicChange},
 };
 
 /// The first version whose clients know `THROTTLING_QUOTA_EXCEEDED`.
 const KNOWS_QUOTA: i16 = 5;
+
+/// The treatment of a topic that has held records.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum HeldRecords {
+    /// The topic is not deleted.
+    Keep,
+    /// The topic is deleted with them, even if its partitions are offline.
+    Discard,
+}
 
 /// Handles a DeleteTopics request.
 pub async fn handle(
@@ -35,6 +49,7 @@ pub async fn handle(
     caller: &Caller,
     version: i16,
     request: DeleteTopicsRequest,
+    held: HeldRecords,
 ) -> DeleteTopicsResponse {
     let deadline = Deadline::after_ms(request.timeout_ms);
     let asked: Vec<DeleteTopicState> = if version >= 6 {
@@ -64,10 +79,17 @@ pub async fn handle(
     let image = broker.metadata.image();
     let (doomed, mut responses) = validate(&image, caller, &asked);
     let (mut accepted, mut changes) = (Vec::new(), Vec::new());
-    for topic in doomed {
+    let checks = doomed
+        .iter()
+        .map(|topic| check_allowed(broker, (caller, version), topic, held, deadline));
+    let checks: Vec<_> = stream::iter(checks.collect::<Vec<_>>())
+        .buffered(PROPOSALS_MAX)
+        .collect()
+        .await;
+    for (topic, checked) in doomed.into_iter().zip(checks) {
         let result = answer(Some(topic.name.as_str()), topic.id);
-        if let Err(code) = check_allowed(broker, caller, version, topic) {
-            responses.push(refuse(result, code, code.to_string()));
+        if let Err((code, why)) = checked {
+            responses.push(refuse(result, code, why));
             continue;
         }
         accepted.push(result);
@@ -197,17 +219,44 @@ fn refuse(result: DeletableTopicResult, code: Kafka, why: String) -> DeletableTo
         .with_error_message(Some(StrBytes::from_string(why)))
 }
 
-/// Checks that topics may be deleted, and charges the client's quota.
-fn check_allowed(
+/// Checks that a topic may be deleted, and charges the client's quota.
+async fn check_allowed(
     broker: &Broker,
-    caller: &Caller,
-    version: i16,
+    (caller, version): (&Caller, i16),
     topic: &Topic,
-) -> Result<(), Kafka> {
+    held: HeldRecords,
+    deadline: Deadline,
+) -> Result<(), Refused> {
+    let refused = |code: Kafka| (code, code.to_string());
     if !broker.config.get().delete_topic_enable {
-        return Err(Kafka::TopicDeletionDisabled);
+        return Err(refused(Kafka::TopicDeletionDisabled));
     }
-    caller.mutate_partitions(topic.partitions.len(), version >= KNOWS_QUOTA)
+    let is_guarded =
+        !topic.internal && broker.for_tests.is_none() && broker.metadata.image().is_upgraded();
+    if is_guarded && held == HeldRecords::Keep {
+        let count = deadline
+            .halfway()
+            .run(waiting_work::count_held(broker, topic.id))
+            .await;
+        refuse_held(
+            &topic.name,
+            count.unwrap_or_else(|| Err("a leader does not answer".into())),
+        )?;
+    }
+    (caller.mutate_partitions(topic.partitions.len(), version >= KNOWS_QUOTA)).map_err(refused)
+}
+
+/// Fails unless a topic is known to have no held record.
+fn refuse_held(topic: &str, count: Result<u64, String>) -> Result<(), Refused> {
+    let cause = match count {
+        Ok(0) => return Ok(()),
+        Ok(count) => format!("The topic has {count} held records, which consumers cannot see yet."),
+        Err(why) => format!("Cannot find out whether the topic has held records ({why})."),
+    };
+    let why = format!(
+        "{cause} To delete it with all its held records, run chronosctl topic delete {topic} --with-held."
+    );
+    Err((Kafka::PolicyViolation, why))
 }
 
 impl super::ErrorCodes for DeleteTopicsResponse {

@@ -88,6 +88,7 @@ mod topic_name;
 mod topic_settings;
 mod txn_offset_commit;
 mod update_features;
+pub mod work_queue;
 mod write_txn_markers;
 
 pub use auto_create::PARTITIONS_MAX;
@@ -154,9 +155,14 @@ async fn dispatch_codec(
         RequestKind::CreateTopics(body) => {
             now(create_topics::handle(&broker, &caller, version, body).await)
         }
-        RequestKind::DeleteTopics(body) => {
-            now(delete_topics::handle(&broker, &caller, version, body).await)
-        }
+        RequestKind::DeleteTopics(body) => now(delete_topics::handle(
+            &broker,
+            &caller,
+            version,
+            body,
+            delete_topics::HeldRecords::Keep,
+        )
+        .await),
         RequestKind::CreatePartitions(body) => {
             now(create_partitions::handle(&broker, &caller, version, body).await)
         }

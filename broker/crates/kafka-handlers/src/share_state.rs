@@ -4,10 +4,12 @@ use std::collections::BTreeSet;
 
 use common::units::TopicId;
 use coordinators::group::Refused;
-use data_plane::{Broker, auth::Caller};
+use data_plane::{Broker, api::error_code::Kafka, auth::Caller};
 use delivery::StateChange;
 use kafka_compat::protocol::protocol::StrBytes;
+use metadata::Command;
 use security::acl::{Operation, Resource};
+use settings::share_groups::{PAUSED, is_paused};
 
 use super::{authorized, group_id, internal_topics};
 
@@ -38,6 +40,15 @@ pub(super) async fn delete_group(
     group: &str,
 ) -> Result<(), Refused> {
     change(broker, caller, group, StateChange::DeleteAll).await?;
+    if is_paused(broker.metadata.image().group_configs.get(group)) {
+        // The other settings stay, as in Kafka. The pause would keep all records from a new group of that name.
+        let resume = Command::AlterGroupConfig {
+            group: group.to_owned(),
+            changes: [(PAUSED.to_owned(), None)].into(),
+        };
+        let resumed = broker.change_metadata(resume).await;
+        resumed.map_err(|_| Kafka::CoordinatorNotAvailable)?;
+    }
     broker.groups.remove_share_group(group).await
 }
 

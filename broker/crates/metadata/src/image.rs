@@ -240,6 +240,11 @@ impl Image {
             .require(command.level(), format_args!("the change '{command}'"))
     }
 
+    /// Returns whether no node of the last release can take part. A node that runs alone has all features.
+    pub fn is_upgraded(&self) -> bool {
+        !self.has_members() || self.level >= Level::LATEST
+    }
+
     /// Returns why share groups cannot be used, if a user's topic has the name that they need.
     pub fn share_topic_conflict(&self) -> Option<String> {
         let is_taken = !self.topics.get(SHARE_GROUP_STATE)?.internal;

@@ -14,11 +14,11 @@ use std::{
 
 use common::units::{LeaderEpoch, Offset, PartitionKey, TimestampMs};
 use parking_lot::RwLock;
-use storage::log::{AppendError, Log, Needs, Offsets, Retained, RetentionRules, Role};
+use storage::log::{AppendError, Log, NeededRecords, Offsets, Retained, RetentionRules, Role};
 use telemetry::TopicMetrics;
 
 use crate::{
-    OffsetAndEpoch, TopicConfig,
+    HeldBack, OffsetAndEpoch, Protection, TopicConfig,
     confirmations::{Confirmation, Confirmations},
     earlier_keys::EarlierKeys,
     header_faults::HeaderFaults,
@@ -55,8 +55,8 @@ pub struct Partition {
     pub metrics: TopicMetrics,
     config: RwLock<Arc<TopicConfig>>,
     pinned_bytes: AtomicU64,
-    needed: RwLock<Needs>,
-    needed_bytes: AtomicU64,
+    protections: RwLock<Vec<Protection>>,
+    held_back: RwLock<HeldBack>,
     /// Held records are not copied forward before this time, in milliseconds.
     pub(super) copy_again_at: AtomicI64,
     pub(super) dedup: Dedup,
@@ -86,8 +86,8 @@ impl Partition {
             metrics,
             config: RwLock::new(config),
             pinned_bytes: AtomicU64::new(0),
-            needed: RwLock::default(),
-            needed_bytes: AtomicU64::new(0),
+            protections: RwLock::default(),
+            held_back: RwLock::default(),
             copy_again_at: AtomicI64::new(0),
             header_faults: HeaderFaults::default(),
             earlier_keys: EarlierKeys::default(),
@@ -237,19 +237,14 @@ impl Partition {
     }
 
     /// Sets which records somebody still needs, so that retention keeps them.
-    pub fn set_needed(&self, needed: Needs) {
-        *self.needed.write() = needed;
+    pub fn set_protections(&self, protections: Vec<Protection>) {
+        *self.protections.write() = protections;
     }
 
     /// Removes the records that the topic's retention does not keep, up to those that are needed. Blocks on the disk.
     pub fn retain(&self, now_ms: i64) -> io::Result<Retained> {
-        let rules = RetentionRules {
-            needed: *self.needed.read(),
-            ..self.config().retention
-        };
-        let retained = self.retain_by(&rules, now_ms)?;
-        self.needed_bytes
-            .store(retained.needed_bytes, Ordering::Relaxed);
+        let retained = self.retain_by(&self.config().retention, now_ms)?;
+        *self.held_back.write() = HeldBack::of(retained.needed, &self.protections.read());
         Ok(retained)
     }
 
@@ -257,7 +252,6 @@ impl Partition {
     pub(crate) fn retain_by_size(&self, now_ms: i64) -> io::Result<Retained> {
         let rules = RetentionRules {
             retention_ms: None,
-            needed: *self.needed.read(),
             ..self.config().retention
         };
         self.retain_by(&rules, now_ms)
@@ -293,7 +287,10 @@ impl Partition {
             let undoable = self.log.kept_for_undo(now_ms).map(|kept| kept.first_hold);
             Ok(pin.get().into_iter().chain(undoable).min())
         };
-        let mut retained = self.log.retain(rules, now_ms, &oldest_needed)?;
+        let needed: Vec<NeededRecords> = (self.protections.read().iter())
+            .map(|protection| protection.records)
+            .collect();
+        let mut retained = (self.log).retain_except(rules, &needed, now_ms, &oldest_needed)?;
         // The segments that only an undo needs go by themselves.
         (retained.pinned).retain(|segment| pin.get().is_some_and(|pin| segment.end > pin));
         self.pinned_bytes
@@ -306,9 +303,9 @@ impl Partition {
         self.pinned_bytes.load(Ordering::Relaxed)
     }
 
-    /// Returns the bytes of the expired segments that the last retention kept because somebody still needs their records.
-    pub fn needed_bytes(&self) -> u64 {
-        self.needed_bytes.load(Ordering::Relaxed)
+    /// Returns the expired segments that the last retention kept because somebody still needs their records.
+    pub fn held_back(&self) -> HeldBack {
+        self.held_back.read().clone()
     }
 
     /// Returns whether the response to an append may be sent.

@@ -105,7 +105,6 @@ impl TopicConfig {
                 retention_ms: Some(number("retention.ms")).filter(|ms| deletes && *ms >= 0),
                 retention_bytes: at_least_0("retention.bytes").filter(|_| deletes),
                 file_delete_delay_ms: number("file.delete.delay.ms"),
-                needed: [None; 4],
             },
             deletes,
             compaction: compacts.then_some(compaction),

@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, str::FromStr};
 
+use common::work_queue::Waits;
 use jiff::{Span, SpanRelativeTo};
 
 use crate::{ConfigError, Key, Kind, Loaded, keys::dynamic, kind::list_items, limited::Limited};
@@ -17,7 +18,8 @@ const RETRY_ON: &str = "chronos.share.retry.on";
 const PARKED_MAX: &str = "chronos.share.parked.max";
 const KEY_CONCURRENCY: &str = "chronos.share.key.concurrency";
 const FETCH_MAX: &str = "chronos.share.fetch.max.records";
-const PAUSED: &str = "chronos.share.paused";
+/// The group's setting that pauses it.
+pub const PAUSED: &str = "chronos.share.paused";
 const COPY_RECORD: &str = "errors.deadletterqueue.copy.record.enable";
 /// The group's setting that names its dead-letter topic.
 pub const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
@@ -30,6 +32,14 @@ const COPY_BYTES_MAX: usize = 4 << 20;
 /// The longest wait between two tries.
 pub const WAIT_MS_MAX: i64 = 7 * 86_400_000;
 const WAIT: Kind = Kind::Int(0, WAIT_MS_MAX);
+
+/// The settings with which a new work queue loses no job, besides its dead-letter topic. The defaults in [`KEYS`] are those of Kafka.
+pub const OF_NEW_QUEUES: [(&str, &str); 4] = [
+    (OFFSET_RESET, "earliest"),
+    (ISOLATION, "read_committed"),
+    (BACKOFF, "1000"),
+    (BACKOFF_MAX, "604800000"),
+];
 
 /// The settings of a group that override the node's setting `group.NAME`.
 pub const OVERRIDES: [&str; 5] = [
@@ -215,12 +225,8 @@ pub struct ShareConfig {
 /// The settings `chronos.share.retry.*`.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Backoff {
-    /// `backoff.ms`
-    pub first_ms: f64,
-    /// `backoff.max.ms`
-    pub max_ms: f64,
-    /// `backoff.multiplier`
-    pub multiplier: f64,
+    /// `backoff.ms`, `backoff.max.ms` and `backoff.multiplier`
+    pub waits: Waits,
     /// `backoff.jitter`
     pub jitter: f64,
     /// Whether `on` has `release`.
@@ -275,7 +281,10 @@ impl ShareGroupConfig {
 
     /// Returns whether the settings let records wait. Retention then keeps them.
     pub fn parks(&self) -> bool {
-        self.backoff.first_ms > 0.0 || self.has_dead_letters || self.key_limit > 0 || self.is_paused
+        self.backoff.waits.first_ms > 0.0
+            || self.has_dead_letters
+            || self.key_limit > 0
+            || self.is_paused
     }
 }
 
@@ -330,9 +339,11 @@ impl ShareConfig {
             reads_committed: text(ISOLATION) == Some("read_committed"),
             may_renew: value(RENEW).eq_ignore_ascii_case("true"),
             backoff: Backoff {
-                first_ms: number(BACKOFF),
-                max_ms: number(BACKOFF_MAX),
-                multiplier: number(MULTIPLIER),
+                waits: Waits {
+                    first_ms: number(BACKOFF),
+                    max_ms: number(BACKOFF_MAX),
+                    multiplier: number(MULTIPLIER),
+                },
                 jitter: number(JITTER),
                 on_release: retry_on.contains(&"release"),
                 on_timeout: retry_on.contains(&"timeout"),

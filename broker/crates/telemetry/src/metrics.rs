@@ -99,6 +99,7 @@ pub struct Metrics {
     /// The metrics of backups.
     pub backup: BackupMetrics,
     problems: IntGaugeVec,
+    held_back: IntGaugeVec,
     rpc: RpcMetrics,
     security: SecurityMetrics,
     described: Vec<Described>,
@@ -110,6 +111,16 @@ impl Metrics {
         self.problems
             .with_label_values(&[reason])
             .set(count.try_into().unwrap_or(i64::MAX));
+    }
+
+    /// Sets the expired bytes that retention keeps, by topic, work, and the command that discards the work.
+    pub fn set_held_back(&self, all: impl Iterator<Item = ([String; 3], u64)>) {
+        let _one_at_a_time = self.scraping.lock();
+        self.held_back.reset();
+        for (labels, bytes) in all {
+            let gauge = self.held_back.with_label_values(&labels);
+            gauge.set(bytes.try_into().unwrap_or(i64::MAX));
+        }
     }
 
     /// Registers all metrics. Fails only because of a bug, if a name is used twice.
@@ -201,6 +212,7 @@ impl Metrics {
             forward: ForwardMetrics::new(&r)?,
             backup: BackupMetrics::new(&r)?,
             problems: r.gauges("chronos_health_problems", "Problems of the whole cluster that chronosctl cluster health reports, as this node sees them. The numbers can be one scrape and 30 s old.", &["reason"])?,
+            held_back: r.gauges("chronos_retention_held_back_bytes", "Expired bytes that retention keeps for unfinished work in the partitions that this node leads, for the 100 largest. The label command discards that work.", &["topic", "work", "command"])?,
             rpc: RpcMetrics::new(&r)?,
             security: SecurityMetrics::new(&r)?,
             described: Vec::new(),

@@ -42,7 +42,7 @@ async fn boot() -> Option<(Debian, TempDir)> {
 }
 
 #[tokio::test]
-async fn data_and_settings_survive_upgrade_and_removal_but_not_purge() {
+async fn data_and_settings_survive_upgrade_and_removal_and_data_survives_a_purge() {
     let Some((debian, _packages)) = boot().await else {
         return;
     };
@@ -77,8 +77,12 @@ async fn data_and_settings_survive_upgrade_and_removal_but_not_purge() {
             .contains('3')
     );
 
-    debian.sh("dpkg --purge chronosdb");
-    assert!(!debian.try_sh("ls -d /var/lib/chronosdb /etc/chronos").0);
+    let said = debian.sh("dpkg --purge chronosdb 2>&1");
+    assert!(!debian.try_sh("ls -d /etc/chronos").0);
+    debian.sh("ls /var/lib/chronosdb/1");
+    let delete = said.lines().find_map(|line| line.split("run: ").nth(1));
+    debian.sh(delete.unwrap());
+    assert!(!debian.try_sh("ls -d /var/lib/chronosdb").0);
 }
 
 #[tokio::test]

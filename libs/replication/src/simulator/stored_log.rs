@@ -335,7 +335,6 @@ impl Log for StoredLog {
             retention_ms: None,
             retention_bytes: None,
             file_delete_delay_ms: 0,
-            needed: [None; 4],
         };
         let deleted = log.delete_records(before);
         self.expect("records are not deleted", deleted);

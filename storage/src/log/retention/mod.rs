@@ -21,7 +21,7 @@ use common::units::Offset;
 
 use self::{
     log_start::LogStart,
-    rules::{HIDDEN_SHARE, RetentionRules, SegmentFacts, removable_counts},
+    rules::{HIDDEN_SHARE, NeededRecords, RetentionRules, SegmentFacts, removable_counts},
 };
 use super::{
     error::ReadError,
@@ -45,8 +45,17 @@ pub struct Retained {
     pub bytes: u64,
     /// Segments below the log start that held records keep on the disk, oldest first.
     pub pinned: Vec<Pinned>,
-    /// Bytes of the segments that only [`super::NeededRecords`] keep.
-    pub needed_bytes: u64,
+    /// The expired segments that only [`NeededRecords`] keep.
+    pub needed: NeededSegments,
+}
+
+/// Expired segments that stay because somebody needs their records.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct NeededSegments {
+    /// Their size.
+    pub bytes: u64,
+    /// One past their last visible record.
+    pub visible_end: Offset,
 }
 
 impl Retained {
@@ -71,8 +80,7 @@ struct Expired {
     segments: Vec<(Arc<Segment>, Offset)>,
     /// The new log start.
     start: Offset,
-    /// Bytes of the segments that only [`super::NeededRecords`] keep.
-    needed_bytes: u64,
+    needed: NeededSegments,
 }
 
 impl Log {
@@ -128,6 +136,17 @@ impl Log {
         now_ms: i64,
         oldest_pending: &dyn Fn() -> io::Result<Option<Offset>>,
     ) -> io::Result<Retained> {
+        self.retain_except(rules, &[], now_ms, oldest_pending)
+    }
+
+    /// Works like [`Self::retain`], but keeps the `needed` records up to their own limits.
+    pub fn retain_except(
+        &self,
+        rules: &RetentionRules,
+        needed: &[NeededRecords],
+        now_ms: i64,
+        oldest_pending: &dyn Fn() -> io::Result<Option<Offset>>,
+    ) -> io::Result<Retained> {
         self.reap(now_ms);
         let _one = self.checkpointing.lock();
         let is_large = |keep: u64| self.size_bytes() >= keep.saturating_mul(HIDDEN_SHARE);
@@ -139,11 +158,11 @@ impl Log {
         let Expired {
             segments: expired,
             start,
-            needed_bytes,
-        } = self.choose_expired(rules, unpinned_to, now_ms)?;
+            needed,
+        } = self.choose_expired(rules, needed, unpinned_to, now_ms)?;
         if expired.is_empty() {
             return Ok(Retained {
-                needed_bytes,
+                needed,
                 ..Retained::default()
             });
         }
@@ -168,7 +187,7 @@ impl Log {
                     bytes: size(segment),
                 })
                 .collect(),
-            needed_bytes,
+            needed,
         };
         let first = removed
             .last()
@@ -230,6 +249,7 @@ impl Log {
     fn choose_expired(
         &self,
         rules: &RetentionRules,
+        needed: &[NeededRecords],
         unpinned_to: Offset,
         now_ms: i64,
     ) -> io::Result<Expired> {
@@ -237,16 +257,18 @@ impl Log {
         let mut expired = Expired {
             segments: Vec::new(),
             start: writer.log_start,
-            needed_bytes: 0,
+            needed: NeededSegments::default(),
         };
         if writer.status != Status::Open {
             return Ok(expired);
         }
         let segments = Arc::clone(&self.segments.read());
         let facts = facts(&segments, writer.state.log_end, unpinned_to);
-        let (mut count, needed) = removable_counts(&facts, writer.deleted_to, rules, now_ms);
-        let needed = segments.iter().skip(count).take(needed);
-        expired.needed_bytes = needed.map(|segment| segment.index.read().size).sum();
+        let (mut count, kept) = removable_counts(&facts, writer.deleted_to, rules, needed, now_ms);
+        for (segment, facts) in segments.iter().zip(&facts).skip(count).take(kept) {
+            expired.needed.bytes += segment.index.read().size;
+            expired.needed.visible_end = expired.needed.visible_end.max(facts.visible_end);
+        }
         let committed = self.committed().high_watermark;
         let is_committed = facts.iter().take_while(|f| f.end <= committed).count();
         count = count.min(is_committed);

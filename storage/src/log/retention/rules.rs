@@ -15,12 +15,7 @@ pub struct RetentionRules {
     pub retention_bytes: Option<u64>,
     /// `file.delete.delay.ms`: how long a removed file stays on the disk.
     pub file_delete_delay_ms: i64,
-    /// Records that have limits of their own.
-    pub needed: Needs,
 }
-
-/// The records that each kind of reader needs: forward jobs, share groups, tests that have moved the clock, and consumers after a restore.
-pub type Needs = [Option<NeededRecords>; 4];
 
 /// Records that somebody has not read yet. They stay although the rules would remove them, up to these limits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -62,10 +57,11 @@ pub(super) fn removable_counts(
     segments: &[SegmentFacts],
     deleted_to: Offset,
     rules: &RetentionRules,
+    needed: &[NeededRecords],
     now_ms: i64,
 ) -> (usize, usize) {
     let count = removable_count(segments, deleted_to, rules, now_ms);
-    let allowed = rules.needed.into_iter().flatten().map(|needed| {
+    let allowed = needed.iter().map(|needed| {
         let is_read = |segment: &&SegmentFacts| segment.visible_end <= needed.from;
         let read = segments.iter().take_while(is_read).count();
         let limits = RetentionRules {
@@ -133,7 +129,6 @@ mod tests {
             retention_ms: None,
             retention_bytes: None,
             file_delete_delay_ms: 0,
-            needed: [None; 4],
         };
         let segments = facts(&[(10, 100, 50), (20, 900, 50), (30, 200, 50), (40, 950, 10)]);
         let count = |rules, start| removable_count(&segments, Offset(start), &rules, 1000);
@@ -181,23 +176,19 @@ mod tests {
             retention_ms: None,
             retention_bytes: None,
         };
-        let counts = |needed, start| {
+        let counts = |needed: Option<NeededRecords>, start| {
             let rules = RetentionRules {
                 retention_ms: Some(500),
                 retention_bytes: None,
                 file_delete_delay_ms: 0,
-                // A reader without limits that has read everything changes nothing.
-                needed: [
-                    needed,
-                    None,
-                    None,
-                    Some(NeededRecords {
-                        from: Offset(40),
-                        ..NeededRecords::ALL
-                    }),
-                ],
             };
-            removable_counts(&segments, Offset(start), &rules, 1_000)
+            // A reader without limits that has read everything changes nothing.
+            let mut all = vec![NeededRecords {
+                from: Offset(40),
+                ..NeededRecords::ALL
+            }];
+            all.extend(needed);
+            removable_counts(&segments, Offset(start), &rules, &all, 1_000)
         };
         assert_eq!(counts(None, 0), (3, 0));
         assert_eq!(counts(Some(needed), 0), (1, 2));

@@ -831,7 +831,7 @@ proptest! {
                     log = opened(&disk);
                 }
                 Step::Retain => {
-                    let rules = super::super::RetentionRules { retention_ms: None, retention_bytes: None, file_delete_delay_ms: 0, needed: [None; 4] };
+                    let rules = super::super::RetentionRules { retention_ms: None, retention_bytes: None, file_delete_delay_ms: 0 };
                     log.retain(&rules, NOW_MS, &|| Ok(waits.keys().next().copied().map(Offset))).unwrap();
                 }
             }

@@ -229,7 +229,6 @@ fn do_everything(log: &Log, round: usize, known: &mut BTreeMap<String, String>) 
         retention_ms: None,
         retention_bytes: None,
         file_delete_delay_ms: 0,
-        needed: [None; 4],
     };
     let start = log.offsets().log_start;
     failed += usize::from(log.delete_records(start.plus(1)).is_err());

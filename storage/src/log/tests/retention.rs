@@ -7,7 +7,6 @@ pub(super) const KEEP_ALL: RetentionRules = RetentionRules {
     retention_ms: None,
     retention_bytes: None,
     file_delete_delay_ms: 0,
-    needed: [None; 4],
 };
 
 /// Returns a log with twelve records that have the timestamps 1 to 12, in several segments.

@@ -153,7 +153,6 @@ fn segments_that_retention_removed_do_not_come_back() {
         retention_ms: None,
         retention_bytes: Some(0),
         file_delete_delay_ms: 0,
-        needed: [None; 4],
     };
     let retained = replica.log.retain(&rules, NOW_MS, &|| Ok(None)).unwrap();
     assert!(retained.segments > 1);

@@ -172,9 +172,21 @@ pub(super) async fn delete(visit: &Visit) -> Result<Plan> {
         .into_inner()
         .group
         .unwrap_or_default();
+    let progress = || {
+        group
+            .offsets
+            .iter()
+            .filter_map(|offset| offset.share.as_ref())
+    };
+    let waiting: i64 = progress().map(|share| share.waiting_records).sum();
+    let unsent: i64 = progress().map(|share| share.unsent_dead_letters).sum();
     let summary = html! {
         p { "This deletes the group " (link) " and its progress in " strong { (counted(group.offsets.len(), "partition")) } "." }
         p { "It has not finished up to " strong { (counted(group.lag, "record")) } ". They stay in their topics, and a new member begins where its settings say." }
+        @if progress().next().is_some() { p.notice.warning {
+            "Retention no longer keeps them. The group discards " (counted(unsent, "unsent dead letter")) ", and the next tries of " (counted(waiting, "waiting record")) ". "
+            "Dead letters that were redriven and are not finished stay marked as redriven; " code { "chronosctl dlq redrive --again" } " repeats them."
+        } }
     };
     let plan = Plan::new(summary, command, "Delete the group", async move {
         client.delete_group(request).await?;

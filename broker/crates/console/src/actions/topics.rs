@@ -83,6 +83,7 @@ pub(super) async fn delete(visit: &Visit) -> Result<Plan> {
     let request = pb::DeleteTopicRequest {
         topic: name.clone(),
         topic_id: visit.params.word("topic-id"),
+        with_held: true,
         ..Default::default()
     };
     let checked = client
@@ -91,7 +92,8 @@ pub(super) async fn delete(visit: &Visit) -> Result<Plan> {
             ..request.clone()
         })
         .await?;
-    let topic = checked.into_inner().topic.unwrap_or_default();
+    let checked = checked.into_inner();
+    let topic = checked.topic.unwrap_or_default();
     let records = records_before(visit, &name, None).await;
     let writers = browse::letter_states(&visit.api, &name).await;
     let lags = pb::ListGroupLagsRequest {
@@ -123,9 +125,10 @@ pub(super) async fn delete(visit: &Visit) -> Result<Plan> {
     let summary = html! {
         p {
             "This deletes the topic " (topic_link(&name)) " with " (bytes(topic.bytes)) ": "
-            @if let Some(records) = records { "up to " strong { (counted(records.max(topic.held), "record")) } } @else { "all its records" }
-            ", among them " strong { (counted(topic.held, "held record")) } ". That cannot be undone."
+            @if let Some(records) = records { "up to " strong { (counted(records, "record")) } } @else { "all records" }
+            " that consumers can read, and " strong { (counted(topic.held, "held record")) } ". That cannot be undone."
         }
+        @for work in &checked.discarded_work { p.notice.warning { "It discards " (work) "." } }
         @if readers > 0 { p { "It is read by " strong { (counted(readers, "group")) } "." } }
         @if !knows_groups { p.notice.warning { "Not all groups are known now, so more of them may use this topic." } }
         @for job in jobs { p.notice.warning { "The replay job " (job.job_id) " needs this topic, and will fail." } }
@@ -134,7 +137,9 @@ pub(super) async fn delete(visit: &Visit) -> Result<Plan> {
     };
     let plan = Plan::new(
         summary,
-        Command::new("topic delete").argument(&name),
+        Command::new("topic delete")
+            .argument(&name)
+            .flag("with-held"),
         "Delete the topic",
         async move {
             client.delete_topic(request).await?;

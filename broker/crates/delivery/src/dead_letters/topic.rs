@@ -67,6 +67,15 @@ pub(super) fn topic_for(
             "the group reads its own dead-letter topic {name}; set {DEAD_LETTER_TOPIC} to another one"
         ));
     }
+    let set_up = format!(
+        "chronosctl group setup {} --dead-letter-topic {name}",
+        group.escape_debug()
+    );
+    if !image.topics.contains_key(name) {
+        return Err(format!(
+            "the dead-letter topic {name} does not exist; run {set_up}"
+        ));
+    }
     let owner =
         own.and_then(|own| serde_json::from_str::<Session>(own.get(DEAD_LETTER_OWNER)?).ok());
     for (operation, topic) in [(Operation::Write, name), (Operation::Read, source)] {
@@ -75,7 +84,7 @@ pub(super) fn topic_for(
             .is_some_and(|owner| context.host.allows(owner, operation, topic))
         {
             return Err(format!(
-                "the user who set {DEAD_LETTER_TOPIC} lacks {operation:?} on the topic {topic}; allow it, or let another user set it again"
+                "the user who set {DEAD_LETTER_TOPIC} lacks {operation:?} on the topic {topic}; allow it, or let another user run {set_up}"
             ));
         }
     }

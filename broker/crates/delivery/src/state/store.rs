@@ -111,6 +111,12 @@ impl StateStore {
             .is_ok_and(|states| states.keys().any(|key| key.topic == topic))
     }
 
+    /// Returns whether a group has begun to read a partition.
+    pub async fn has_progress(&self, group: &str) -> Result<bool, Kafka> {
+        let states = self.states(group).await?;
+        Ok(states.values().any(|state| state.progress.is_some()))
+    }
+
     /// Returns the numbers of all shards.
     pub(crate) fn shards(&self) -> Range<i32> {
         0..self.shards.partitions().unwrap_or(0)

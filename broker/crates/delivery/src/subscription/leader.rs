@@ -2,7 +2,10 @@
 
 use std::{sync::Arc, time::Duration};
 
-use common::units::{PartitionKey, TopicId};
+use common::{
+    units::{PartitionKey, TopicId},
+    work_queue::Waits,
+};
 use coordinators::group::Refused;
 use futures::{FutureExt, StreamExt, future::join_all, stream::FuturesUnordered};
 use serde::{Deserialize, Serialize};
@@ -131,8 +134,11 @@ impl SharePartitions {
         let mut config = share.config();
         if let Some(delay) = answer.delay {
             config.backoff = Backoff {
-                first_ms: delay.as_secs_f64() * 1_000.0,
-                multiplier: 1.0,
+                waits: Waits {
+                    first_ms: delay.as_secs_f64() * 1_000.0,
+                    multiplier: 1.0,
+                    ..Waits::default()
+                },
                 on_release: true,
                 ..Backoff::default()
             };

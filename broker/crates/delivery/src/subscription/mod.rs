@@ -84,20 +84,22 @@ impl Subscription {
         credits: usize,
         wanted: usize,
     ) -> Result<Self, Refused> {
-        let joined = Self {
+        Ok(Self {
             member: Member::join(Arc::clone(shares), subscriber).await?,
             credits: Credits::new(credits),
             wanted: wanted.into(),
             unanswered: 0.into(),
-        };
-        let leaders = joined.leaders().unwrap_or_default();
-        let loads = join_all(leaders.into_iter().map(|node| joined.load(node)));
-        let _loaded = timeout(LOAD_TIMEOUT, loads).await;
-        Ok(joined)
+        })
     }
 
-    /// Lets a leader load its windows, so that a new group gets the records that are produced after the join.
-    async fn load(&self, node: NodeId) {
+    /// Lets the leaders load their windows, so that a group which begins at the end gets the records that are produced from now on.
+    pub async fn load(&self) {
+        let leaders = self.leaders().unwrap_or_default();
+        let loads = join_all(leaders.into_iter().map(|node| self.load_at(node)));
+        let _loaded = timeout(LOAD_TIMEOUT, loads).await;
+    }
+
+    async fn load_at(&self, node: NodeId) {
         let shares = &self.member.shares;
         while shares.poll(node, self.first_poll()).await.is_none() {
             sleep(RETRY_AFTER).await;

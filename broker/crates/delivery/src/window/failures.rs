@@ -21,7 +21,7 @@ impl Window {
         self.counts.failed_tries += offsets.end.abs_diff(offsets.start);
         if rules.is_last_try(record) {
             self.give_up(offsets, failures, Reason::Exhausted, rules);
-        } else if may_wait && rules.config.backoff.first_ms > 0.0 {
+        } else if may_wait && rules.config.backoff.waits.first_ms > 0.0 {
             self.wait(offsets, failures, |at| rules.next_try(at, failures), rules);
         } else if record.is_parked {
             self.wait(offsets, failures, |_| rules.due, rules);
@@ -84,6 +84,7 @@ impl Window {
                 ..ParkedRecord::waiting(at, failures, 0)
             });
         } else {
+            self.counts.without_letters += offsets.end.abs_diff(offsets.start);
             self.finish(offsets);
         }
     }

@@ -62,6 +62,8 @@ pub(crate) struct Counts {
     pub(crate) accepted: u64,
     pub(crate) failed_tries: u64,
     pub(crate) given_up: u64,
+    /// The part of `given_up` that gets no dead letters.
+    pub(crate) without_letters: u64,
 }
 
 /// The records of a partition that a share group has begun and not finished.

@@ -53,8 +53,8 @@ impl Rules {
     )]
     pub(super) fn next_try(&self, offset: i64, failures: i16) -> i64 {
         let backoff = self.config.backoff;
-        let max = backoff.max_ms.max(backoff.first_ms);
-        let wait = max.min(backoff.first_ms * backoff.multiplier.powi((failures - 1).into()));
+        let max = backoff.waits.longest_ms();
+        let wait = backoff.waits.after_ms(failures.into());
         let hash = BuildHasherDefault::<DefaultHasher>::new().hash_one((offset, self.wall));
         let (shortest, longest) = (
             wait * (1.0 - backoff.jitter),

@@ -6,6 +6,7 @@
 
 mod model;
 
+use common::work_queue::Waits;
 use settings::share_groups::{Backoff, OffsetReset, ShareGroupConfig};
 
 use super::*;
@@ -49,9 +50,11 @@ fn parking(now: i64) -> Rules {
     let mut rules = rules(now);
     rules.config.has_dead_letters = true;
     rules.config.backoff = Backoff {
-        first_ms: 1.0,
-        max_ms: 6.0,
-        multiplier: 2.0,
+        waits: Waits {
+            first_ms: 1.0,
+            max_ms: 6.0,
+            multiplier: 2.0,
+        },
         on_release: true,
         ..Backoff::default()
     };
@@ -143,8 +146,11 @@ fn the_last_of_only_two_tries_is_alone() {
 fn jitter_spreads_the_waits_within_its_share() {
     let mut rules = parking(0);
     rules.config.backoff = Backoff {
-        first_ms: 500.0,
-        max_ms: 9_000.0,
+        waits: Waits {
+            first_ms: 500.0,
+            max_ms: 9_000.0,
+            multiplier: 2.0,
+        },
         jitter: 0.2,
         ..rules.config.backoff
     };

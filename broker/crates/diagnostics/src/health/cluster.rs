@@ -15,7 +15,7 @@ use replication::partition::{ConfiguredPartition, Nodes};
 
 use super::{
     Problem, Reason, agreement, certificates, few_replicas, header_faults, held_twice,
-    misplaced_keys, placement, problem, problems_of_links, refills, truncate,
+    misplaced_keys, placement, problem, problems_of_links, refills, truncate, waiting_work,
 };
 use crate::report::{ClockDoubt, NoReport, NodeReport, Reports};
 
@@ -28,7 +28,7 @@ type Behind = BTreeMap<(TopicId, i32, NodeId), i64>;
 /// Returns the problems of the whole cluster, the most severe first.
 pub fn problems_of_cluster(
     image: &Image,
-    reports: Reports,
+    mut reports: Reports,
     unjoined_nodes: Vec<UnjoinedNode>,
     lagging: &BTreeSet<NodeId>,
 ) -> Vec<Problem> {
@@ -100,6 +100,8 @@ pub fn problems_of_cluster(
     found.extend(certificates::problems(&reports));
     found.extend(refills::throttled(image, &reports));
     found.extend(paused_deliveries(&reports));
+    found.extend(waiting_work::problems(&reports));
+    waiting_work::explain_low_disks(&mut reports);
     found.extend(of_single_nodes(reports, &found));
     found.sort_by_key(|problem| Reverse(problem.reason.gravity()));
     truncate(&mut found);

@@ -96,6 +96,10 @@ pub enum Reason {
     CertificateNotLoaded,
     /// A throttle keeps replicas from getting in sync for a long time.
     RefillThrottled,
+    /// Retention keeps expired records for a share group, a forward job or open dead letters.
+    RetentionHeldBack,
+    /// A share group without a dead-letter topic has given records up.
+    RecordsGivenUp,
 }
 
 impl Reason {
@@ -140,6 +144,8 @@ impl Reason {
             | Self::CertificateExpires
             | Self::CertificateNotLoaded
             | Self::RefillThrottled
+            | Self::RetentionHeldBack
+            | Self::RecordsGivenUp
             | Self::ClockDiffers => Gravity::Degraded,
         }
     }

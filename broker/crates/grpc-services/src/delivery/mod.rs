@@ -11,13 +11,14 @@ use futures::{
     StreamExt,
     stream::{self, BoxStream},
 };
-use kafka_handlers::internal_topics;
+use kafka_handlers::{internal_topics, work_queue};
 use proto::admin::v1::{self as pb, delivery_service_server::DeliveryService};
 use settings::share_groups::WAIT_MS_MAX;
 use tonic::{Code, Request, Response, Status};
 
 use self::responses::Responses;
 use super::{
+    access::caller_of,
     call_memory::CallMemory,
     conversions,
     delivery_token::Token,
@@ -126,6 +127,7 @@ impl DeliveryService for Service {
         &self,
         request: Request<pb::SubscribeRequest>,
     ) -> Result<Response<Self::SubscribeStream>, Status> {
+        let caller = caller_of(&request);
         let memory = request.extensions().get::<CallMemory>().cloned();
         let memory = memory.ok_or_else(|| Status::internal("only a client can subscribe"))?;
         let (of_stream, request) = (memory.reserve(STREAM_BYTES)?, request.get_ref());
@@ -137,13 +139,23 @@ impl DeliveryService for Service {
         } else {
             request.max_deliveries as usize
         };
+        let not_set_up = |(code, why): (Kafka, String)| error_status(code, Some(&why));
+        let begins_group = work_queue::begins_group(&self.0, &subscriber.group, subscriber.topic);
+        let begins_group = Box::pin(begins_group).await.map_err(not_set_up)?;
         let joined = Subscription::join(
             &self.0.shares,
             subscriber.clone(),
             request.credits.max(1) as usize,
             wanted,
         );
-        let (joined, subscriber) = (joined.await.map_err(refusal)?, Arc::new(subscriber));
+        // The join comes first, because it refuses an id that no share group can have.
+        let joined = joined.await.map_err(refusal)?;
+        if begins_group {
+            let set_up = work_queue::set_up(&self.0, &caller, &subscriber.group);
+            Box::pin(set_up).await.map_err(not_set_up)?;
+        }
+        joined.load().await;
+        let subscriber = Arc::new(subscriber);
         let (mut acquired, ended) = joined.start(move |locked, in_flight| {
             Responses::new(locked, in_flight, Arc::clone(&subscriber), memory.clone())
         });

@@ -7,7 +7,7 @@ use delivery::{RecordState, Redrive, RedriveOutcome, RedriveRecord};
 use housekeeping::groups::lag::RecordsLeft;
 use proto::admin::v1 as pb;
 use security::acl::{Operation, Resource};
-use settings::share_groups::{dead_letter_topic, is_paused};
+use settings::share_groups::{PAUSED, dead_letter_topic, is_paused};
 use tonic::{Code, Status};
 
 use crate::{
@@ -19,8 +19,6 @@ use crate::{
 
 /// Kafka's name of the type of these groups.
 pub(super) const KIND: &str = "share";
-/// The setting that pauses a group.
-const PAUSED: &str = "chronos.share.paused";
 /// The most unfinished records in a response.
 const RECORDS_MAX: usize = 1_000;
 

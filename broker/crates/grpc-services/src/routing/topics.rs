@@ -186,7 +186,10 @@ impl Cluster {
             let id = deleted.topic.as_ref().map(|topic| &topic.topic_id);
             let known = known.filter(|known| Some(&known.topic_id) == id);
             let topic = known.or(deleted.topic);
-            pb::DeleteTopicResponse { topic }
+            pb::DeleteTopicResponse {
+                topic,
+                discarded_work: deleted.discarded_work,
+            }
         }))
     }
 

@@ -40,7 +40,7 @@ pub use self::{
 use metadata::{
     BridgeCommand, BridgeJob, BridgeProgress, Command, Metadata, MetadataError, Outcome,
 };
-use partition::{Partition, Registry};
+use partition::{Partition, Protection, Protector, Registry};
 use settings::{ForwardOptions, LiveConfig};
 
 /// The highest number of jobs.
@@ -321,31 +321,34 @@ impl BridgeJobs {
 
     /// Returns a function that finds the records of a partition that a job has not forwarded yet. Retention keeps them up to the limits of
     /// the settings.
-    pub fn needed(&self) -> impl Fn(&Partition) -> Option<NeededRecords> {
+    pub fn protections(&self) -> impl Fn(&Partition) -> Vec<Protection> + Send + use<> {
         let image = self.metadata.image();
         let jobs = image.bridge_jobs.values();
         let jobs: Vec<_> = jobs
-            .map(|job| (job.options.topics.clone(), self.live(job).progress))
+            .map(|job| (Arc::clone(job), self.live(job).progress))
             .collect();
         let config = self.config.get();
         move |partition| {
             let topic_name = &*partition.topic;
             if image.topics.get(topic_name).is_none_or(|t| t.internal) {
-                return None;
+                return Vec::new();
             }
             let jobs = jobs.iter();
-            let jobs = jobs.filter(|(topics, _)| matches_any(topics, topic_name));
+            let jobs = jobs.filter(|(job, _)| matches_any(&job.options.topics, topic_name));
             // Even a job that has forwarded everything needs the records of open transactions, and those that are appended from now on.
             let undecided = partition.offsets().last_stable;
-            let next = jobs.map(|(_, progress)| {
+            let protections = jobs.map(|(job, progress)| {
                 let first = unforwarded::first(partition, progress::next_in(progress, partition));
-                first.map_or(undecided, |first| first.offset)
+                Protection {
+                    by: Protector::ForwardJob(job.id.clone()),
+                    records: NeededRecords {
+                        from: first.map_or(undecided, |first| first.offset),
+                        retention_ms: config.forward.retention_ms,
+                        retention_bytes: config.forward.retention_bytes,
+                    },
+                }
             });
-            next.min().map(|from| NeededRecords {
-                from,
-                retention_ms: config.forward.retention_ms,
-                retention_bytes: config.forward.retention_bytes,
-            })
+            protections.collect()
         }
     }
 

@@ -144,7 +144,7 @@ impl JobStatus {
                         let offsets = open.offsets();
                         partition.is_counted = true;
                         partition.end = offsets.visible_stable;
-                        status.retained_bytes += open.needed_bytes();
+                        status.retained_bytes += open.held_back().bytes;
                         let first = unforwarded::first(&open, next_in(&live.progress, &open));
                         status.add(first, &mut partition, now);
                         // Records behind an open transaction cannot be forwarded yet.

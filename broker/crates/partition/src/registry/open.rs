@@ -261,7 +261,10 @@ impl Registry {
         partition.set_lack_of_ids(missing.lack.or(self.unmarked_lack(key)));
         partition.set_awaited_inboxes(&self.awaited_inboxes.read());
         // The first retention pass finds out which records are needed.
-        partition.set_needed([Some(NeededRecords::ALL); 4]);
+        partition.set_protections(vec![crate::Protection {
+            by: crate::Protector::Unknown,
+            records: NeededRecords::ALL,
+        }]);
         let partition = Arc::new(partition);
         // A node that is killed again and again must not read more of the logs each time.
         let now = o.clock.wall();

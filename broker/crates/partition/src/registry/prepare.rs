@@ -275,7 +275,6 @@ impl Registry {
         let rules = RetentionRules {
             retention_ms: None,
             retention_bytes: None,
-            needed: [None; 4],
             ..replica.config.retention
         };
         replica

@@ -8,14 +8,14 @@ use common::{
 };
 use storage::{
     disk::DiskSpace,
-    log::{Log, Needs, Retained},
+    log::{Log, Retained},
 };
 use tokio_util::sync::CancellationToken;
 use tracing::debug;
 use tracing::{error, info, warn};
 
 use super::Registry;
-use crate::{TopicConfig, message_ids::flush::flush_all, partition::Partition};
+use crate::{Protection, TopicConfig, message_ids::flush::flush_all, partition::Partition};
 
 /// Logs free their spare space when the disk has less than this many times the reserve left.
 const RESERVES_LOW: u64 = 2;
@@ -73,8 +73,12 @@ impl Registry {
         }
     }
 
-    /// Applies the retention rules to every log. `needed` returns the records of a partition that somebody has not read yet.
-    pub fn retain(&self, stopped: &CancellationToken, needed: &dyn Fn(&Partition) -> Needs) {
+    /// Applies the retention rules to every log. `protections_of` returns the records of a partition that somebody still needs.
+    pub fn retain(
+        &self,
+        stopped: &CancellationToken,
+        protections_of: &dyn Fn(&Partition) -> Vec<Protection>,
+    ) {
         let _one = self.retaining.lock();
         for (log, topic, partition) in until(stopped, self.logs()) {
             if let Some(now) = self.expiry_time()
@@ -84,8 +88,9 @@ impl Registry {
             }
         }
         for partition in until(stopped, self.online()) {
-            let (needed, start) = (needed(&partition), partition.offsets().log_start);
-            partition.set_needed(needed);
+            let protections = protections_of(&partition);
+            let start = partition.offsets().log_start;
+            partition.set_protections(protections.clone());
             let retained = match self.expiry_time() {
                 Some(now) => self.expire(&partition, now),
                 None => partition.retain_by_size(self.options.clock.earliest().0),
@@ -97,16 +102,10 @@ impl Registry {
                 warn!(topic = %partition.topic, partition = partition.key.index, %error, "retention failed");
             }
             let end = partition.offsets().log_start;
-            let warnings = [
-                "retention has removed records that a forward job has not forwarded; raise forward.retention.ms or forward.retention.bytes",
-                "retention has removed records that a share group may not have finished; raise share.retention.ms or share.retention.bytes",
-            ];
-            for (needed, warning) in needed.into_iter().zip(warnings) {
-                if let Some(first) = needed
-                    .map(|needed| needed.from.max(start))
-                    .filter(|first| *first < end)
-                {
-                    warn!(topic = %partition.topic, partition = partition.key.index, first_offset = first.0, end_offset = end.0, "{warning}");
+            for protection in protections {
+                if protection.by.has_work() && protection.covers_any(start, end) {
+                    warn!(topic = %partition.topic, partition = partition.key.index, first_offset = protection.records.from.max(start).0, end_offset = end.0,
+                        why = "a limit in the settings share.retention.* or forward.retention.* is reached", "retention has removed {}", protection.by);
                 }
             }
         }

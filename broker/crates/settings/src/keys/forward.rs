@@ -55,8 +55,8 @@ pub(super) const KEYS: [Key; 12] = [
     dynamic(
         "forward.retention.ms",
         Kind::Long(-1, I64),
-        "604800000",
-        "Age up to which the node keeps records that are not forwarded yet, in milliseconds (7 days), even if the retention of their topic is shorter. -1 removes the limit.",
+        "-1",
+        "Age up to which the node keeps records that are not forwarded yet, in milliseconds, even if the retention of their topic is shorter. -1 sets no limit.",
     ),
     dynamic(
         "forward.retention.bytes",

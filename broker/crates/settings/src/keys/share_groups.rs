@@ -121,8 +121,8 @@ pub(super) const KEYS: [Key; 22] = [
     dynamic(
         "share.retention.ms",
         Kind::Long(-1, I64),
-        "1209600000",
-        "Age up to which the node keeps records that a share group with back-off or dead letters has not finished, in milliseconds (14 days), even if the retention of their topic is shorter. -1 removes the limit.",
+        "-1",
+        "Age up to which the node keeps records that a share group with back-off or dead letters has not finished, and open dead letters, in milliseconds, even if the retention of their topic is shorter. -1 sets no limit.",
     ),
     dynamic(
         "share.retention.bytes",

@@ -19,7 +19,7 @@ pub(super) type SoughtKeys = Vec<(Vec<u8>, ())>;
 /// Schedule keys, each with the partition that has its recurring schedule; in a topic that refuses misplaced records, any record.
 pub(super) type FoundKeys = Vec<(Vec<u8>, i32)>;
 
-/// A call about some partitions of a topic. The last two need [`metadata::KEY_PLACEMENT_LEVEL`].
+/// A call about some partitions of a topic. All but the first two need [`metadata::KEY_PLACEMENT_LEVEL`].
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Call {
     /// Asks whether a partition has a recurring schedule.
@@ -38,6 +38,14 @@ pub(crate) enum Call {
         partitions: Vec<i32>,
         sought: Vec<Sought>,
     },
+    /// Asks for the number of held records, once the node has this version of the metadata.
+    CountHeld {
+        topic: TopicId,
+        partitions: Vec<i32>,
+        version: u64,
+    },
+    /// Asks for the readers that need a record.
+    Protectors(TopicId, Vec<i32>),
 }
 
 /// The schedule keys and message ids of some partitions.

@@ -1,4 +1,4 @@
-//! Answers the calls about schedule keys, for partitions that this node leads.
+//! Answers the calls about schedule keys and waiting work, for partitions that this node leads.
 
 use std::{collections::HashMap, sync::Arc};
 
@@ -17,7 +17,7 @@ use serde_json::Value;
 use tokio::{task::spawn_blocking, time::Instant};
 
 use super::call::{Call, FIND_TIMEOUT, FoundKeys, FoundRecord, InUse, Sought, SoughtKeys};
-use crate::{Broker, key_placements::rules::refuses};
+use crate::{Broker, key_placements::rules::refuses, waiting_work};
 
 /// Returns the answer to a call.
 pub(crate) async fn answer(broker: &Broker, call: Call) -> Result<Value, String> {
@@ -37,6 +37,27 @@ pub(crate) async fn answer(broker: &Broker, call: Call) -> Result<Value, String>
             partitions,
             version,
         } => in_use(broker, topic, &partitions, version).await,
+        Call::CountHeld {
+            topic,
+            partitions,
+            version,
+        } => {
+            broker.registry.reconciled_to(version).await;
+            let partitions = all_open(broker, topic, &partitions)?;
+            on_disk(move || {
+                Ok(partitions
+                    .iter()
+                    .map(|it| it.held().size().records)
+                    .sum::<u64>())
+            })
+            .await
+        }
+        Call::Protectors(topic, partitions) => {
+            let partitions = all_open(broker, topic, &partitions)?.into_iter();
+            let ends = partitions.map(|it| (Arc::clone(&it), it.offsets().visible_end));
+            let protectors = waiting_work::protectors_below(broker, ends.collect()).await;
+            serde_json::to_value(protectors).map_err(|error| error.to_string())
+        }
         Call::FindCancelled {
             topic,
             partitions,

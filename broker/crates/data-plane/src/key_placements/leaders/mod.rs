@@ -1,4 +1,4 @@
-//! Asks the leaders of a topic's partitions about their schedule keys. `here` answers for the partitions of this node.
+//! Asks the leaders of a topic's partitions about their schedule keys and their waiting work. `here` answers for the partitions of this node.
 
 mod call;
 mod here;
@@ -50,7 +50,7 @@ pub(crate) async fn ask<T: DeserializeOwned>(
 }
 
 /// Sends each leader the `call` for its partitions, without the partition `except`. Returns what they answer by the deadline.
-async fn ask_each<T: DeserializeOwned>(
+pub(crate) async fn ask_each<T: DeserializeOwned>(
     broker: &Broker,
     (topic, except): (&Topic, Option<i32>),
     call: impl Fn(Vec<i32>) -> Call,
@@ -80,7 +80,7 @@ async fn ask_each<T: DeserializeOwned>(
 }
 
 /// Asks all leaders of a topic, again and again until all have answered. Fails if a partition stays offline.
-async fn survey<T: DeserializeOwned>(
+pub(crate) async fn survey<T: DeserializeOwned>(
     broker: &Broker,
     topic: TopicId,
     call: impl Fn(u64, Vec<i32>) -> Call,

@@ -42,6 +42,7 @@ const RESERVED: [&str; 6] = [
 
 /// How a topic treats the headers of produced records.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "independent settings")]
 pub struct HeaderRules {
     /// Whether commands act also if they have acted before (`chronos.copied.headers`).
     pub obeys_copies: bool,
@@ -49,6 +50,8 @@ pub struct HeaderRules {
     pub sets_aside: bool,
     /// Whether quotation marks are a part of a schedule key. Topics of earlier releases can hold such keys.
     pub has_quoted_keys: bool,
+    /// Whether a tombstone that cancels its key is stored, too (`chronos.tombstones`).
+    pub stores_tombstones: bool,
 }
 
 impl HeaderRules {

@@ -284,6 +284,8 @@ impl<'a> Split<'a> {
         if overdue != self.overdue.last().copied() && !self.held.original.is_transactional() {
             self.overdue.extend(overdue);
         }
+        // The key can be one that only the topic's settings imply.
+        let is_timer = loses_commands && (key.is_some() || sent.as_delivered().is_some());
         if let Some(key) = key {
             if loses_commands {
                 self.keep_trace(record, &key);
@@ -291,7 +293,7 @@ impl<'a> Split<'a> {
             self.held.stored_keys.push(key.clone());
             self.set_newest(key, None);
         }
-        self.rest.push((record, at), sent, loses_commands)?;
+        self.rest.push((record, at), sent, is_timer)?;
         Ok(Effect::Delivered)
     }
 

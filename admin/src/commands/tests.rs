@@ -48,7 +48,7 @@ dedup forget | topic named partition dry-run | | t 1
 dedup stats | topic | |
 replay stream | topic partition from to appended-from appended-to offsets key header message-id limit speed merged wait include-pending resume | include-pending+wait | t
 replay estimate | topic partition from to appended-from appended-to offsets key header message-id | | t
-replay start | topic partition from to appended-from appended-to offsets key header message-id into job by-key keep-chronos-headers remove-header set-header new-timestamps records-per-second bytes-per-second speed deliver-from deliver-speed watch | | t --into u
+replay start | topic partition from to appended-from appended-to offsets key header message-id into job by-key by-number keep-chronos-headers remove-header set-header new-timestamps records-per-second bytes-per-second speed deliver-from deliver-speed watch | | t --into u
 replay list | | |
 replay get | job | | j
 replay watch | job | | j
@@ -56,7 +56,7 @@ replay pause | job | | j
 replay resume | job | | j
 replay cancel | job | | j
 replay delete | job | | j
-forward start | topics to job prefix all-records config dead-letter-topic at-least-once replace external-worker | | t --to ADDRESS
+forward start | topics to job prefix all-records config dead-letter-topic at-least-once replace reset external-worker | | t --to ADDRESS
 forward status | job | |
 forward pause | job | |
 forward resume | job | |
@@ -64,7 +64,7 @@ forward seek | job to | | --to earliest
 forward redrive | job discard | |
 forward stop | job force | |
 forward run | topics to job prefix all-records config dead-letter-topic at-least-once progress-file until-input-ends | | t --to ADDRESS
-pull start | inbox from into back prefix dead-letter-topic at-least-once start overdue after key-is-schedule-key scheduler-headers wait-for-inbox job config replace external-worker | | t --from ADDRESS
+pull start | inbox from into back prefix dead-letter-topic at-least-once start overdue after key-is-schedule-key tombstones scheduler-headers wait-for-inbox job config replace reset external-worker | | t --from ADDRESS
 pull status | job | |
 pull pause | job | |
 pull resume | job accept-duplicates skip-lost | |

@@ -34,7 +34,8 @@ pub(super) fn implied<'r>(
 ) -> Implied<'r> {
     let mut implied = defaults.implied(parsed.facts(record));
     // A compacted topic needs the tombstone to delete its key. It is stored at once, and so replaces the held record.
-    if implied.action == ImpliedAction::Cancel && rules.keys_of.is_some() {
+    let is_stored = rules.headers.stores_tombstones || rules.keys_of.is_some();
+    if implied.action == ImpliedAction::Cancel && is_stored {
         implied.action = ImpliedAction::None;
     }
     implied

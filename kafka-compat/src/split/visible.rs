@@ -57,21 +57,23 @@ impl<'a> VisibleRecords<'a> {
         });
     }
 
-    /// Adds the record at position `at`, with a header that says which of its commands have acted, and one for its own deadline. With
-    /// `loses_commands`, it loses the commands that a held record would have lost.
+    /// Adds the record at position `at`, with a header that says which of its commands have acted, and one for its own deadline. If it
+    /// `is_timer`, it loses the commands that a held record would have lost, and is marked as one.
     pub(super) fn push(
         &mut self,
         (record, at): (&RecordRef<'_>, usize),
         sent: &ChronosHeaders<'_>,
-        loses_commands: bool,
+        is_timer: bool,
     ) -> Result<(), RecordError> {
         self.count += 1;
         self.last_offset_delta = record.offset_delta;
         self.latest = self.latest.max(Some(record.timestamp_delta));
-        let shortened = sent.as_delivered().filter(|_| loses_commands);
-        let needs_applied = (shortened.as_ref().unwrap_or(sent)).write_applied(&mut self.applied);
-        if shortened.is_some_and(|shortened| !shortened.has_time()) {
+        let shortened = sent.as_delivered().filter(|_| is_timer);
+        let stored = shortened.as_ref().unwrap_or(sent);
+        let mut needs_applied = stored.write_applied(&mut self.applied);
+        if is_timer && !stored.has_time() {
             self.applied.extend_from_slice(&applied::TIMER);
+            needs_applied = true;
         }
         let is_restored = sent.is_restored();
         let loses_headers = shortened.is_some() || sent.has_earlier_deadline || is_restored;

@@ -11,6 +11,9 @@ pub const DELAY_SETTING: &str = "chronos.deliver.after.ms";
 /// The topic setting for [`RecordDefaults::key_is_schedule_key`].
 pub const KEY_SETTING: &str = "chronos.key.is.schedule.key";
 
+/// The topic setting that says whether a tombstone which cancels its key is stored, too.
+pub const TOMBSTONES_SETTING: &str = "chronos.tombstones";
+
 /// The settings that stand in for the headers which a record lacks.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RecordDefaults {

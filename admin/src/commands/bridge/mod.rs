@@ -3,6 +3,7 @@
 pub(super) mod describe;
 pub(super) mod first_report;
 pub(super) mod jobs;
+pub(super) mod replace;
 pub(super) mod request;
 pub(super) mod service;
 pub(super) mod worker;

@@ -51,6 +51,19 @@ pub(crate) async fn client(admin: &Endpoint) -> anyhow::Result<Client> {
     Ok(Client::new(channel))
 }
 
+/// Returns the job with this name; `None` if there is none.
+pub(crate) async fn get_if_any(
+    client: &mut Client,
+    job: &str,
+) -> anyhow::Result<Option<pb::ForwardJob>> {
+    let request = pb::GetForwardJobRequest { job_id: job.into() };
+    match client.get_forward_job(request).await {
+        Ok(answer) => Ok(answer.into_inner().job),
+        Err(status) if status.code() == tonic::Code::NotFound => Ok(None),
+        Err(status) => Err(grpc::to_error(status)),
+    }
+}
+
 /// Asks the node for a job.
 pub(crate) async fn get(client: &mut Client, job: &str) -> anyhow::Result<pb::ForwardJob> {
     let request = pb::GetForwardJobRequest { job_id: job.into() };

@@ -19,12 +19,12 @@ use crate::commands::bridge::{
     describe,
     first_report::{has_old_report, wait_while},
     jobs,
-    service::{Client, client, get},
+    replace::{Choice, Kept, ReplaceArgs},
+    service::{Client, client, get_if_any},
 };
 
 /// The options of `chronosctl forward start`.
 #[derive(Debug, Args)]
-#[expect(clippy::struct_excessive_bools, reason = "flags")]
 pub struct StartArgs {
     /// The topics of the node; * stands for any text, also in topics that are created later
     #[arg(required = true, value_name = "TOPIC")]
@@ -50,36 +50,60 @@ pub struct StartArgs {
     /// Allow duplicates after a crash, for targets without transactions
     #[arg(long)]
     at_least_once: bool,
-    /// Change the options of an existing job
-    #[arg(long)]
-    replace: bool,
+    /// The change of an existing job
+    #[command(flatten)]
+    replace: ReplaceArgs,
     /// Start no worker on the node; run `chronosctl forward run --job NAME` where both clusters can be reached
     #[arg(long)]
     external_worker: bool,
 }
 
 impl StartArgs {
-    /// Checks the options, and returns them as a request.
-    fn into_request(self) -> anyhow::Result<pb::CreateForwardJobRequest> {
+    /// Checks the options that need no node, and returns the addresses of the target.
+    fn check(&self) -> anyhow::Result<String> {
         let bootstrap_servers = address::complete_list(&self.to, KAFKA_PORT).context("--to")?;
         ClientSettings::check(&self.config)?;
-        let prefix = self.prefix.unwrap_or_default();
-        forward::check_names(&self.topics, &prefix, self.dead_letter_topic.as_deref())?;
-        Ok(pb::CreateForwardJobRequest {
+        let prefix = self.prefix.as_deref().unwrap_or_default();
+        forward::check_names(&self.topics, prefix, self.dead_letter_topic.as_deref())?;
+        Ok(bootstrap_servers)
+    }
+
+    /// Returns the request for a job that has the `stored` options, and those of them that it keeps.
+    fn into_request(
+        self,
+        bootstrap_servers: String,
+        stored: &pb::ForwardJobOptions,
+    ) -> anyhow::Result<(pb::CreateForwardJobRequest, Kept)> {
+        let mut choice = Choice::new(&self.replace);
+        let options = pb::ForwardJobOptions {
+            topics: self.topics,
+            topic_prefix: choice.text("prefix", self.prefix, &stored.topic_prefix)?,
+            all_records: choice.flag("all-records", self.all_records, stored.all_records)?,
+            dead_letter_topic: choice.text(
+                "dead-letter-topic",
+                self.dead_letter_topic,
+                &stored.dead_letter_topic,
+            )?,
+            client_settings: choice.client_settings(self.config, &bootstrap_servers, stored)?,
+            at_least_once: choice.flag(
+                "at-least-once",
+                self.at_least_once,
+                stored.at_least_once,
+            )?,
+            external_worker: choice.flag(
+                "external-worker",
+                self.external_worker,
+                stored.external_worker,
+            )?,
+            bootstrap_servers,
+            pull: None,
+        };
+        let request = pb::CreateForwardJobRequest {
             job_id: self.job,
-            options: Some(pb::ForwardJobOptions {
-                topics: self.topics,
-                bootstrap_servers,
-                topic_prefix: prefix,
-                all_records: self.all_records,
-                dead_letter_topic: self.dead_letter_topic.unwrap_or_default(),
-                client_settings: self.config.into_iter().collect(),
-                at_least_once: self.at_least_once,
-                external_worker: self.external_worker,
-                pull: None,
-            }),
-            replace: self.replace,
-        })
+            options: Some(options),
+            replace: self.replace.replace,
+        };
+        Ok((request, choice.finish()?))
     }
 }
 
@@ -88,13 +112,15 @@ pub(super) async fn run(
     format: Format,
     args: StartArgs,
 ) -> anyhow::Result<ExitCode> {
-    let request = args.into_request()?;
+    let bootstrap_servers = args.check()?;
     let mut client = client(admin).await?;
-    let old = if request.replace {
-        get(&mut client, &request.job_id).await.ok()
+    let old = if args.replace.replace {
+        get_if_any(&mut client, &args.job).await?
     } else {
         None
     };
+    let stored = old.as_ref().and_then(|old| old.options.clone());
+    let (request, kept) = args.into_request(bootstrap_servers, &stored.unwrap_or_default())?;
     let answer = client.create_forward_job(request).await;
     let job = answer
         .map_err(grpc::to_error)?
@@ -103,6 +129,7 @@ pub(super) async fn run(
         .unwrap_or_default();
     let is_old = |job: &pb::ForwardJob| old.as_ref().is_some_and(|old| has_old_report(job, old));
     let job = wait_while(&mut client, job, is_old).await?;
+    kept.print(format);
     print(&mut client, format, job).await
 }
 

@@ -52,7 +52,7 @@ pub enum PullCommand {
         /// Read records again although their message ids may have expired
         #[arg(long)]
         accept_duplicates: bool,
-        /// Continue although the retention of the inbox has removed records that the job had not read
+        /// Continue although the retention of the inbox has removed records that the job had not read, or a dead letter cannot have the content of its record
         #[arg(long)]
         skip_lost: bool,
     },
@@ -104,7 +104,8 @@ pub(in crate::commands) async fn run(
             return request::redrive(connect().await?, format, Pull, args).await;
         }
         PullCommand::Start(args) => {
-            let job = start::run(args.into_request()?, &mut connect().await?).await?;
+            let from = args.check()?;
+            let job = start::run(args, from, &mut connect().await?, format).await?;
             job.pull
                 .iter()
                 .flat_map(|pull| &pull.warnings)

@@ -11,17 +11,19 @@ use admin_client::{
 use anyhow::{Context, bail};
 use clap::Args;
 use common::Retry;
+use output::Format;
 use proto::admin::v1 as pb;
 use tokio::time::Instant;
 use workers::{forward, job::ClientSettings};
 
 use crate::{
     commands::bridge::{
-        describe::{self, pull_options},
+        describe,
         first_report::has_old_report,
         jobs,
+        replace::{Choice, Kept, ReplaceArgs},
         request::position,
-        service::{Client, get},
+        service::{Client, get, get_if_any},
     },
     stop_requests::StopRequests,
 };
@@ -46,15 +48,15 @@ pub struct StartArgs {
     #[arg(long)]
     back: bool,
     /// With --back: text before the name of the topic in the other cluster
-    #[arg(long, requires = "back")]
+    #[arg(long)]
     prefix: Option<String>,
     /// With --back: topic of the other cluster for records that it refuses [default: dlq.TOPIC.back]
-    #[arg(long, requires = "back", value_name = "TOPIC")]
+    #[arg(long, value_name = "TOPIC")]
     dead_letter_topic: Option<String>,
     /// With --back: allow duplicates after a crash, for a cluster without transactions
-    #[arg(long, requires = "back")]
+    #[arg(long)]
     at_least_once: bool,
-    /// Where a job without progress begins: latest, earliest, epoch milliseconds, RFC 3339 with offset, or -10m from now [default: latest]
+    /// Where a job without progress begins: latest, earliest, epoch milliseconds, RFC 3339 with offset, or -10m from now; required if the inbox has records
     #[arg(long, value_name = "POSITION", allow_hyphen_values = true, value_parser = position)]
     start: Option<i64>,
     /// Action for records that were due before the job was created; required unless --start is latest
@@ -66,8 +68,11 @@ pub struct StartArgs {
     /// The record key is the schedule key, a tombstone cancels, and the header scheduler-epoch is a due time
     #[arg(long)]
     key_is_schedule_key: bool,
-    /// Give records the same headers and key as etf1/kafka-message-scheduler does when it delivers them
-    #[arg(long, requires = "key_is_schedule_key")]
+    /// With --key-is-schedule-key: store a tombstone, so that consumers get it, or drop it when it has cancelled its key [default: store; drop with --scheduler-headers]
+    #[arg(long, value_name = "ACTION", value_parser = ["store", "drop"])]
+    tombstones: Option<String>,
+    /// With --key-is-schedule-key: give records the same headers and key as etf1/kafka-message-scheduler does when it delivers them
+    #[arg(long)]
     scheduler_headers: bool,
     /// Deliver a record only when the job has read the inbox up to its due time, so that no cancel in the inbox comes too late [default: true for a new job]
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
@@ -78,72 +83,135 @@ pub struct StartArgs {
     /// A setting of the other cluster's client, as for `forward start`; may be given several times
     #[arg(short, long = "config", value_name = "KEY=VALUE", value_parser = key_value)]
     config: Vec<(String, String)>,
-    /// Change the options of an existing job
-    #[arg(long)]
-    replace: bool,
+    /// The change of an existing job
+    #[command(flatten)]
+    replace: ReplaceArgs,
     /// Start no worker on the node; run `chronosctl pull run --job NAME` where both clusters can be reached
     #[arg(long)]
     external_worker: bool,
 }
 
 impl StartArgs {
-    pub(super) fn into_request(self) -> anyhow::Result<pb::CreateForwardJobRequest> {
+    /// Checks the options that need no node, and returns the addresses of the other cluster.
+    pub(super) fn check(&self) -> anyhow::Result<String> {
         ClientSettings::check(&self.config)?;
+        let topic = self.into.as_ref().unwrap_or(&self.inbox);
+        let forwarded = self.prefix.as_ref().map(|_| topic.clone());
+        let prefix = self.prefix.as_deref().unwrap_or_default();
+        forward::check_names(
+            forwarded.as_slice(),
+            prefix,
+            self.dead_letter_topic.as_deref(),
+        )?;
+        address::complete_list(&self.from, KAFKA_PORT).context("--from")
+    }
+
+    fn job_id(&self) -> String {
+        self.job.clone().unwrap_or_else(|| self.inbox.clone())
+    }
+
+    /// Returns the options that only a pull job has, for a job that has the `stored` ones.
+    fn pull_options(
+        &self,
+        choice: &mut Choice,
+        stored: Option<&pb::PullOptions>,
+    ) -> anyhow::Result<pb::PullOptions> {
+        let none = pb::PullOptions::default();
+        let old = stored.unwrap_or(&none);
+        let into = (old.topic != old.inbox).then(|| old.topic.clone());
+        let topic = choice.value("into", self.into.clone(), into, String::clone)?;
+        let topic = topic.unwrap_or_else(|| self.inbox.clone());
+        let has_same_topics = (&old.inbox, &old.topic) == (&self.inbox, &topic);
+        anyhow::ensure!(
+            stored.is_none() || has_same_topics || self.start.is_some(),
+            "the progress of the job is for other topics; say with --start where to begin"
+        );
+        // The start of a job applies only to its own topics.
+        let begun = if has_same_topics { old } else { &none };
         let overdue = match self.overdue.as_deref() {
-            None => pb::OverdueAction::Unspecified,
+            None => begun.overdue(),
             Some("drop") => pb::OverdueAction::Drop,
             Some(_) => pb::OverdueAction::Deliver,
         };
-        let topic = self.into.unwrap_or_else(|| self.inbox.clone());
-        let prefix = self.prefix.unwrap_or_default();
-        let forwarded = (!prefix.is_empty()).then(|| topic.clone());
-        forward::check_names(
-            forwarded.as_slice(),
-            &prefix,
-            self.dead_letter_topic.as_deref(),
+        let key_is_schedule_key = choice.flag(
+            "key-is-schedule-key",
+            self.key_is_schedule_key,
+            old.key_is_schedule_key,
         )?;
-        Ok(pb::CreateForwardJobRequest {
-            job_id: self.job.unwrap_or_else(|| self.inbox.clone()),
-            options: Some(pb::ForwardJobOptions {
-                bootstrap_servers: address::complete_list(&self.from, KAFKA_PORT)
-                    .context("--from")?,
-                client_settings: self.config.into_iter().collect(),
-                external_worker: self.external_worker,
-                topic_prefix: prefix,
-                dead_letter_topic: self.dead_letter_topic.unwrap_or_default(),
-                at_least_once: self.at_least_once,
-                pull: Some(pb::PullOptions {
-                    topic,
-                    inbox: self.inbox,
-                    back: self.back,
-                    start: self.start,
-                    overdue: overdue.into(),
-                    after_ms: self.after.unwrap_or(0),
-                    key_is_schedule_key: self.key_is_schedule_key,
-                    scheduler_headers: self.scheduler_headers,
-                    wait_for_inbox: self.wait_for_inbox,
-                }),
-                ..Default::default()
-            }),
-            replace: self.replace,
+        let scheduler_headers = choice.flag(
+            "scheduler-headers",
+            self.scheduler_headers,
+            old.scheduler_headers,
+        )?;
+        let had_keys = old.key_is_schedule_key && key_is_schedule_key;
+        let stores = choice.value(
+            "tombstones",
+            self.tombstones.as_ref().map(|action| action == "store"),
+            had_keys.then_some(old.store_tombstones()),
+            |stores| if *stores { "store" } else { "drop" },
+        )?;
+        let never_waited = stored
+            .map(pb::PullOptions::wait_for_inbox)
+            .filter(|waits| !waits);
+        let waits = choice.value(
+            "wait-for-inbox",
+            self.wait_for_inbox,
+            never_waited,
+            bool::clone,
+        )?;
+        let after_ms = Some(old.after_ms).filter(|ms| *ms > 0);
+        Ok(pb::PullOptions {
+            inbox: self.inbox.clone(),
+            topic,
+            back: choice.flag("back", self.back, old.back)?,
+            start: self.start.or(begun.start),
+            overdue: overdue.into(),
+            after_ms: (choice.value("after", self.after, after_ms, |ms| format!("{ms}ms"))?)
+                .unwrap_or(0),
+            key_is_schedule_key,
+            scheduler_headers,
+            // Without a value, the node would keep one that is reset.
+            store_tombstones: stores.or(had_keys.then_some(!scheduler_headers)),
+            wait_for_inbox: waits.or(stored.map(|_| true)),
         })
     }
-}
 
-/// Fails if a job would begin at the end of its inbox with these options, behind records that it has not read.
-fn check_change(old: &pb::ForwardJob, new: &pb::ForwardJobOptions) -> anyhow::Result<()> {
-    let Some((before, after)) = pull_options(old)
-        .zip(new.pull.as_ref())
-        .filter(|(_, after)| after.start.is_none())
-    else {
-        return Ok(());
-    };
-    anyhow::ensure!(
-        (&before.inbox, &before.topic) == (&after.inbox, &after.topic),
-        "the progress of the job is for other topics; say with --start where to begin"
-    );
-
-    Ok(())
+    /// Returns the request for a job that has the `stored` options, and those of them that it keeps.
+    fn into_request(
+        self,
+        bootstrap_servers: String,
+        stored: &pb::ForwardJobOptions,
+    ) -> anyhow::Result<(pb::CreateForwardJobRequest, Kept)> {
+        let (job_id, mut choice) = (self.job_id(), Choice::new(&self.replace));
+        let options = pb::ForwardJobOptions {
+            pull: Some(self.pull_options(&mut choice, stored.pull.as_ref())?),
+            topic_prefix: choice.text("prefix", self.prefix, &stored.topic_prefix)?,
+            dead_letter_topic: choice.text(
+                "dead-letter-topic",
+                self.dead_letter_topic,
+                &stored.dead_letter_topic,
+            )?,
+            at_least_once: choice.flag(
+                "at-least-once",
+                self.at_least_once,
+                stored.at_least_once,
+            )?,
+            external_worker: choice.flag(
+                "external-worker",
+                self.external_worker,
+                stored.external_worker,
+            )?,
+            client_settings: choice.client_settings(self.config, &bootstrap_servers, stored)?,
+            bootstrap_servers,
+            ..Default::default()
+        };
+        let request = pb::CreateForwardJobRequest {
+            job_id,
+            options: Some(options),
+            replace: self.replace.replace,
+        };
+        Ok((request, choice.finish()?))
+    }
 }
 
 /// Asks for a job until it `is_started`. Returns why it is not, if a problem lasts or the user interrupts. At first, the job can still
@@ -176,16 +244,31 @@ async fn wait_for_start(
     }
 }
 
-/// Creates a job, and waits until its start is stored, and its way back has begun a transaction. Undoes that if either cannot start.
+/// Creates or changes a job, and prints the options that it keeps. `from` is the result of [`StartArgs::check`].
 pub(super) async fn run(
+    args: StartArgs,
+    from: String,
+    client: &mut Client,
+    format: Format,
+) -> anyhow::Result<pb::ForwardJob> {
+    let old = get_if_any(client, &args.job_id()).await?;
+    let stored = old
+        .as_ref()
+        .filter(|_| args.replace.replace)
+        .and_then(|old| old.options.clone());
+    let (request, kept) = args.into_request(from, &stored.unwrap_or_default())?;
+    let job = start(request, old, client).await?;
+    kept.print(format);
+    Ok(job)
+}
+
+/// Creates a job, and waits until its start is stored, and its way back has begun a transaction. Undoes that if either cannot start.
+async fn start(
     request: pb::CreateForwardJobRequest,
+    old: Option<pb::ForwardJob>,
     client: &mut Client,
 ) -> anyhow::Result<pb::ForwardJob> {
     let options = request.options.clone().unwrap_or_default();
-    let old = get(client, &request.job_id).await.ok();
-    if let Some(old) = old.as_ref().filter(|_| request.replace) {
-        check_change(old, &options)?;
-    }
     let back_id = describe::back_id(&options);
     let old_back = match &back_id {
         Some(id) => get(client, id).await.ok(),
@@ -250,6 +333,7 @@ async fn undo(
             .and_then(|options| options.pull.as_mut())
         {
             pull.wait_for_inbox = Some(pull.wait_for_inbox());
+            pull.store_tombstones = pull.key_is_schedule_key.then_some(pull.store_tombstones());
         }
         let request = pb::CreateForwardJobRequest {
             job_id: old.job_id,

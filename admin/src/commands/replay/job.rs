@@ -39,9 +39,12 @@ pub struct StartArgs {
     /// The job's id [default: made of the topics and the time]
     #[arg(long, value_name = "ID")]
     job: Option<String>,
-    /// Choose partitions by key, as Kafka's producers do, instead of keeping the partition numbers
+    /// Choose partitions by key, as Kafka's producers do, instead of keeping the partition numbers [default: if the topics have different numbers of partitions]
     #[arg(long)]
     by_key: bool,
+    /// Keep the partition numbers, modulo the number of partitions of the target
+    #[arg(long, conflicts_with = "by_key")]
+    by_number: bool,
     /// Keep headers that begin with chronos-
     #[arg(long)]
     keep_chronos_headers: bool,
@@ -84,8 +87,10 @@ impl StartArgs {
         });
         let partitioning = if self.by_key {
             pb::ReplayPartitioning::Key
-        } else {
+        } else if self.by_number {
             pb::ReplayPartitioning::Same
+        } else {
+            pb::ReplayPartitioning::Unspecified
         };
         pb::CreateReplayJobRequest {
             job_id,

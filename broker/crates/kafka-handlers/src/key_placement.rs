@@ -6,6 +6,7 @@ use common::{
     partitioner::{
         LEARNED_SETTING, PARTITIONER_SETTING, Partitioner, PartitionerSetting, Partitioners,
     },
+    record_defaults::TOMBSTONES_SETTING,
     units::TopicId,
 };
 use data_plane::{
@@ -147,6 +148,7 @@ pub(super) fn check_level(broker: &Broker, own: &BTreeMap<String, String>) -> Re
             PartitionerSetting::of(value),
             PartitionerSetting::Any | PartitionerSetting::Named(Partitioner::Java)
         ),
+        TOMBSTONES_SETTING => value.trim() == "store",
         name => name == LEARNED_SETTING,
     };
     match own

@@ -2,7 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use common::partitioner::{LEARNED_SETTING, PARTITIONER_SETTING, PartitionerSetting};
+use common::{
+    partitioner::{LEARNED_SETTING, PARTITIONER_SETTING, PartitionerSetting},
+    record_defaults::TOMBSTONES_SETTING,
+};
 use data_plane::Broker;
 use metadata::{PartitionState, Topic};
 use settings::{ConfigEntry, MIN_INSYNC, source, topic_config};
@@ -23,6 +26,11 @@ pub fn describe_topic(broker: &Broker, topic: &Topic) -> Vec<ConfigEntry> {
         ),
         (topic_config::ENDED_SCHEDULES, forgets_ended, "forget"),
         (PARTITIONER_SETTING, takes_any, "any"),
+        (
+            TOMBSTONES_SETTING,
+            !topic.header_rules().stores_tombstones,
+            "drop",
+        ),
         (LEARNED_SETTING, true, &learned),
     ] {
         if let Some(entry) = entries

@@ -11,7 +11,7 @@ pub struct HeaderVersion(u32);
 impl HeaderVersion {
     /// The rules of topics from before cluster level 3: copied headers act again, and quotation marks are a part of a schedule key.
     pub const FIRST: Self = Self(1);
-    /// The rules of topics from the cluster levels 3 and 4: a schedule key may lie in any partition.
+    /// The rules of topics from the cluster levels 3 and 4: a schedule key may lie in any partition, and a tombstone only cancels.
     pub const OF_LEVEL_3: Self = Self(3);
     /// The rules of a new topic.
     pub const LATEST: Self = Self(5);

@@ -4,6 +4,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use common::{
     partitioner::{LEARNED_SETTING, Partitioners},
+    record_defaults::TOMBSTONES_SETTING,
     units::{NodeId, PartitionKey, TopicId},
 };
 use kafka_compat::record_headers::HeaderRules;
@@ -172,6 +173,10 @@ impl Topic {
             sets_aside: (self.configs.get(INVALID_HEADERS))
                 .is_some_and(|value| value.trim() == "set-aside"),
             has_quoted_keys: is_earlier,
+            stores_tombstones: (self.configs.get(TOMBSTONES_SETTING))
+                .map_or(self.header_version > HeaderVersion::OF_LEVEL_3, |value| {
+                    value.trim() == "store"
+                }),
         }
     }
 }

@@ -200,6 +200,9 @@ pub struct PullOptions {
     /// The delay of records without a time of their own.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub after_ms: Option<i64>,
+    /// Whether a tombstone that cancels its key is stored, too. In a request, `None` stands for the default. A stored job has `None` instead of false.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stores_tombstones: Option<bool>,
 }
 
 impl PullOptions {
@@ -255,6 +258,11 @@ impl PullOptions {
             (
                 "pull.scheduler_headers",
                 "needs --key-is-schedule-key or pull.key.is.schedule.key",
+            )
+        } else if self.stores_tombstones.is_some() && !self.key_is_schedule_key {
+            (
+                "pull.store_tombstones",
+                "needs --key-is-schedule-key or pull.key.is.schedule.key; the topic has the setting chronos.tombstones",
             )
         } else if !job.topics.is_empty() || job.all_records {
             (

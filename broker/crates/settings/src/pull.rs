@@ -9,6 +9,7 @@ use crate::{
 };
 
 const AFTER: &str = "pull.after.ms";
+const TOMBSTONES: &str = "pull.tombstones";
 const WAIT_FOR_INBOX: &str = "pull.wait.for.inbox";
 
 pub(super) fn job(l: &Loaded) -> Result<Option<(String, ForwardOptions)>, ConfigError> {
@@ -31,6 +32,10 @@ pub(super) fn job(l: &Loaded) -> Result<Option<(String, ForwardOptions)>, Config
         let parsed = text.to_ascii_lowercase().parse();
         parsed.map_err(|_| l.invalid(WAIT_FOR_INBOX, "allowed values: true, false"))
     });
+    let stores_tombstones = l.given(TOMBSTONES).map(|text| match text {
+        "store" | "drop" => Ok(text == "store"),
+        _ => Err(l.invalid(TOMBSTONES, "allowed values: store, drop")),
+    });
     let after_ms = l.number(AFTER)?;
     check_delay(after_ms, l.number("schedule.max.delay.ms")?)
         .map_err(|why| l.invalid(AFTER, &why))?;
@@ -45,6 +50,7 @@ pub(super) fn job(l: &Loaded) -> Result<Option<(String, ForwardOptions)>, Config
             drops_overdue: drops_overdue.transpose()?,
             waits_for_inbox: waits_for_inbox.transpose()?,
             after_ms: Some(after_ms).filter(|ms| *ms != 0),
+            stores_tombstones: stores_tombstones.transpose()?,
             key_is_schedule_key: l.flag("pull.key.is.schedule.key")?,
             has_scheduler_headers: l.flag("pull.scheduler.headers")?,
         }),
@@ -66,6 +72,7 @@ pub(super) fn job(l: &Loaded) -> Result<Option<(String, ForwardOptions)>, Config
             "dead_letter_topic" => "pull.dead.letter.topic",
             "pull.scheduler_headers" => "pull.scheduler.headers",
             "pull.after_ms" => AFTER,
+            "pull.store_tombstones" => TOMBSTONES,
             key => key,
         };
         l.invalid(key, &why)

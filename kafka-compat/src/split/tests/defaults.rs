@@ -157,6 +157,18 @@ fn a_compacted_topic_also_stores_the_tombstone() {
 }
 
 #[test]
+fn a_stored_tombstone_replaces_at_once_and_is_forwarded_as_a_timer() {
+    let mut rules = topic(BOTH);
+    rules.headers.stores_tombstones = true;
+    assert_eq!(outcome(tombstone(Some("k"), &[]), &rules), "delivered k");
+    let stored = visible(&check(vec![tombstone(Some("k"), &[])], &rules)).remove(0);
+    assert_eq!(stored.value, None);
+    assert!(applied::was_timer(
+        value_of(&stored, APPLIED).as_deref().map(str::as_bytes)
+    ));
+}
+
+#[test]
 fn copied_headers_do_not_count_as_the_records_own() {
     let applied = [
         applied::entry(applied::KEY, b"old"),

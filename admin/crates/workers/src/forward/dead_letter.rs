@@ -74,14 +74,14 @@ impl Source {
         offset == self.offset && self.identity.is_none_or(|own| own == identity)
     }
 
-    /// Returns the headers of a dead letter: those of its whole record, why the target has refused it, and this source.
+    /// Returns the headers of a dead letter: those of its record, why the target has refused it, and this source.
     pub(super) fn headers(
         &self,
         job: &Job,
-        whole: Option<&BorrowedMessage<'_>>,
+        record: &BorrowedMessage<'_>,
         cause: &str,
     ) -> OwnedHeaders {
-        let own = whole.and_then(|record| record_headers::for_copy(record, &ADDED));
+        let own = record_headers::for_copy(record, &ADDED);
         let identity = self
             .identity
             .map(|own| format!("{}@{}", own.topic_id, own.timestamp));
@@ -101,12 +101,7 @@ impl Source {
     }
 }
 
-/// Returns whether a pull job has produced the record.
-pub(super) fn is_pulled(record: &BorrowedMessage<'_>) -> bool {
-    record_headers::value(record, record_headers::PULLED_FROM).is_some()
-}
-
-/// Returns whether a dead letter has only its source, because its record was too large.
+/// Returns whether a dead letter has only its source, because its record was too large. Only releases up to 0.4.0 write such dead letters.
 pub(super) fn lacks_record(letter: &BorrowedMessage<'_>) -> bool {
     let is_added = |name: &[u8]| ADDED.iter().any(|added| added.as_bytes() == name);
     let mut headers = record_headers::of(letter).into_iter().flatten();

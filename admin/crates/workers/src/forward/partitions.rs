@@ -62,8 +62,6 @@ enum LastRecord {
 pub(super) struct Refusal {
     pub(super) offset: i64,
     pub(super) cause: Cause,
-    /// Whether the record is too large for the dead-letter topic.
-    pub(super) is_too_large: bool,
 }
 
 /// The refused record of each partition, by the id of its topic, too.
@@ -256,13 +254,18 @@ impl Partitions {
             .then(|| next - 1)
     }
 
-    /// Gives up all comparisons of last records, because a record cannot be read. A damaged one that is forwarded must not stop its partition.
+    /// Returns whether only the last forwarded record can show that the log of a partition has no other records below the progress.
+    pub(super) fn needs_last_record(&self, place: &TopicPartition) -> bool {
+        self.all
+            .get(place)
+            .is_some_and(Partition::needs_last_record)
+    }
+
+    /// Gives up the comparisons that are not needed, because a record cannot be read. A damaged one that is forwarded must not stop its partition.
     pub(super) fn skip_comparisons(&mut self) {
-        for partition in self
-            .all
-            .values_mut()
-            .filter(|partition| partition.last_record == LastRecord::ToCompare)
-        {
+        for partition in self.all.values_mut().filter(|partition| {
+            partition.last_record == LastRecord::ToCompare && !partition.needs_last_record()
+        }) {
             partition.next.last_timestamp = None;
             partition.committed.last_timestamp = None;
         }
@@ -423,6 +426,16 @@ fn forwarded_again(start: i64, end: i64, of_node: Option<i64>) -> String {
 }
 
 impl Partition {
+    /// A restored node knows an earlier progress than the target. If it has a later leader epoch, the end of the earlier one shows the restore.
+    fn needs_last_record(&self) -> bool {
+        let is_ahead_of_node = self
+            .of_node
+            .is_some_and(|known| known < self.next.next_offset);
+        let has_later_epoch =
+            (self.next.leader_epoch).is_some_and(|epoch| epoch < self.checked_epoch);
+        self.last_record == LastRecord::ToCompare && is_ahead_of_node && !has_later_epoch
+    }
+
     /// Continues at an offset that new records have. This progress must replace that of the target, even if there is no record yet.
     fn move_to(&mut self, offset: i64, leader_epoch: Option<i32>) {
         self.next.next_offset = offset;

@@ -34,6 +34,9 @@ const IDLE_POLL: Duration = Duration::from_millis(100);
 /// How often the worker looks for new topics and partitions, and stores the progress of skipped records.
 const REFRESH_EVERY: Duration = Duration::from_secs(1);
 
+/// The problem of a partition whose log may have other records below the progress.
+const UNVERIFIED: &str = "the position cannot be verified, because the log lacks the last forwarded record, after a compaction or a restore; say where to continue with chronosctl forward seek";
+
 /// Where records come from, and go to if their headers name no topic.
 #[derive(Debug)]
 struct Origin {
@@ -179,6 +182,10 @@ impl<'w, 'a> Session<'w, 'a> {
         // The log lacks the last forwarded record. Unless compaction has removed it, the log was restored.
         if let Some(last) = self.partitions.unconfirmed_last(&origin.place) {
             match self.ask(|catalog| catalog.may_be_compacted(&origin.place.topic)) {
+                Some(true) if self.partitions.needs_last_record(&origin.place) => {
+                    self.wait_until(&origin.place, last + 1, UNVERIFIED, " until a seek");
+                    return Ok(());
+                }
                 Some(true) => {}
                 Some(false) => self.compare_last(&origin.place, last, None),
                 None => self.must_assign = true,

@@ -68,6 +68,7 @@ pub(super) fn defaults(options: &pb::PullOptions, of_topic: RecordDefaults) -> R
 
 /// The rules of a job.
 #[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "independent options")]
 pub(super) struct Rules {
     pub(super) inbox: String,
     /// Stands for the inbox in message ids.
@@ -78,6 +79,7 @@ pub(super) struct Rules {
     key_is_schedule_key: bool,
     defaults: RecordDefaults,
     has_scheduler_headers: bool,
+    stores_tombstones: bool,
     goes_back: bool,
     /// The headers of other schedulers that set a time.
     aliases: Vec<String>,
@@ -103,6 +105,7 @@ impl Rules {
             key_is_schedule_key: options.key_is_schedule_key,
             defaults: defaults(options, of_topic),
             has_scheduler_headers: options.scheduler_headers,
+            stores_tombstones: options.store_tombstones(),
             goes_back: options.back,
             aliases,
             drops_before: state.drops_before,
@@ -202,7 +205,7 @@ impl Rules {
         self.add_default_delay(&mut record);
         if let Some((key, schedule_key)) = record.key.zip(self.key_of_job(&record)) {
             record.set(SCHEDULE_KEY, schedule_key);
-            if record.value.is_none() {
+            if record.value.is_none() && !self.stores_tombstones {
                 make_cancel(&mut record);
             } else if self.has_scheduler_headers {
                 self.add_scheduler_headers(&mut record, key);

@@ -157,7 +157,7 @@ async fn send_some(
         if let Verdict::Open(why) = &verdict {
             let outcome = session
                 .sink
-                .send_dead_letter(letter, (&rules.inbox, why), Some(offset))
+                .send_dead_letter(&letter, (&rules.inbox, why), Some(offset))
                 .await?;
             if let Outcome::Refused(_, cause)
             | Outcome::Blocked(cause)

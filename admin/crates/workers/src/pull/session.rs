@@ -1,6 +1,6 @@
 //! Watches the inbox and the topic, stores the progress, and reports it.
 
-use std::{ops::Range, time::Duration};
+use std::{collections::BTreeMap, ops::Range, time::Duration};
 
 use admin_client::{
     grpc::{self, Channel},
@@ -82,6 +82,8 @@ pub(super) struct Session<'a> {
     pub(super) aliases: Vec<String>,
     /// The offsets of the open dead letters.
     pub(super) open_dead_letters: Range<i64>,
+    /// The ends of the inbox when an operator has allowed a loss. The dead letter of an earlier record may lack its content.
+    pub(super) skips_below: BTreeMap<i32, i64>,
     warnings: Warnings,
     store: PullServiceClient<Channel>,
     version: u64,
@@ -166,6 +168,7 @@ impl<'a> Session<'a> {
         let mut session = Self {
             aliases: stored.header_aliases.unwrap_or_default().names,
             open_dead_letters: 0..0,
+            skips_below: BTreeMap::new(),
             warnings: Warnings::find(
                 settings,
                 &inbox,
@@ -199,6 +202,13 @@ impl<'a> Session<'a> {
             );
             session.state.redriven_below =
                 Some(session.open_dead_letters.end).filter(|end| *end > 0);
+        }
+        if stored.skip_lost {
+            let bounds = session
+                .inbox
+                .bounds(&session.inbox.describe()?.led)?
+                .into_iter();
+            session.skips_below = bounds.map(|(index, bounds)| (index, bounds.end)).collect();
         }
         let ids_since = session.ids_since();
         for (index, cursor) in session.cursors.iter_mut().enumerate() {

@@ -105,9 +105,9 @@ impl Settings {
                 .options
                 .as_ref()
                 .is_some_and(|options| options.external_worker);
-        match self.pull.start.unwrap_or(LATEST) {
-            LATEST if can_be_late => millis(job.create_time.as_ref()),
-            start => start,
+        match self.pull.start {
+            Some(start) if start != LATEST || !can_be_late => start,
+            _ => millis(job.create_time.as_ref()),
         }
     }
 }
@@ -170,12 +170,11 @@ pub(super) async fn prepare(
         ensure!(
             pull.start.is_some()
                 || seek.is_some()
-                || time == LATEST
                 || offsets
                     .iter()
                     .zip(bounds.values())
                     .all(|(offset, bounds)| *offset <= bounds.start),
-            "the inbox has records with timestamps before the creation of the job; set pull.start or --start to earliest to pull them, or to latest to skip them"
+            "the inbox has records from before the creation of the job; set --start (or pull.start) to earliest, with --overdue, to pull them, or to latest to skip them"
         );
         output::warn(&format!("the job begins at the offsets {offsets:?}"));
         state.partitions = starts

@@ -3,6 +3,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use admin_client::{
+    batch::Record,
     record_headers::{self, CANCEL, MESSAGE_ID},
     time::now_ms,
 };
@@ -301,16 +302,32 @@ impl Transfer<'_, '_> {
                 queue.ack(cursor, 1, None);
                 continue;
             }
-            let letter = Letter {
-                record: inbox::record(&entry.message).unwrap_or_default(),
+            let whole = inbox::record(&entry.message);
+            let is_readable = whole.is_some();
+            let mut letter = Letter {
+                record: whole.unwrap_or_default(),
                 partition: index,
                 origin: entry.origin,
                 has_append_time: entry.has_append_time(),
                 id: self.rules.id((index, entry.origin)),
             };
-            let outcome = sink
-                .send_dead_letter(letter, (&self.rules.inbox, &why), None)
-                .await?;
+            let source = (self.rules.inbox.as_str(), why.as_str());
+            let mut outcome = if is_readable {
+                sink.send_dead_letter(&letter, source, None).await?
+            } else {
+                Outcome::Refused(None, why.clone())
+            };
+            if let Outcome::Refused(_, cause) = &outcome {
+                outcome = if Some(&entry.origin.offset) < self.session.skips_below.get(&index) {
+                    letter.record = Record::default();
+                    sink.send_dead_letter(&letter, source, None).await?
+                } else {
+                    Outcome::Blocked(format!(
+                        "it would lack the content of offset {} ({cause}); save that record, and run chronosctl pull resume --skip-lost",
+                        entry.origin.offset
+                    ))
+                };
+            }
             match outcome {
                 Outcome::Stored(_) => {
                     self.session.state.dead_letters += 1;

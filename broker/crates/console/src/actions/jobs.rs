@@ -21,7 +21,8 @@ pub(super) fn replay_form(visit: &Visit) -> Markup {
         div.row { (form::text(visit, "topic", "From topic", "")) (form::text(visit, "into", "Into topic", "")) }
         div.row { (form::time(visit, "from", "From time (empty: the start)")) (form::time(visit, "to", "Before time (empty: the end)")) }
         div.row { (form::text(visit, "key", "Only this key", "")) (form::text(visit, "header", "Only this header", "NAME or NAME=VALUE")) }
-        div.row { (form::text(visit, "rate", "Records per second", "no limit")) (form::select(visit, "by-key", "Partition of a copy", &[("", "The same number"), ("java", "By key, as Java's clients")])) }
+        div.row { (form::text(visit, "rate", "Records per second", "no limit")) (form::select(visit, "by-key", "Partition of a copy", &[("", "The same number, if both topics have as many"), ("java", "By key, as Java's clients")])) }
+        (form::select(visit, "new-timestamps", "Timestamp of a copy", &[("", "That of its record"), ("yes", "The time of the append")]))
     }
 }
 
@@ -80,7 +81,8 @@ pub(super) async fn replay(visit: &Visit) -> Result<Plan> {
         visit.topic(&topic).await?.partition_count,
         visit.topic(&into).await?.partition_count,
     );
-    let is_by_key = params.has("by-key");
+    let is_by_key = params.has("by-key") || sources != targets;
+    let new_timestamps = params.has("new-timestamps");
     let estimate = pb::EstimateReplayRequest {
         topic: topic.clone(),
         range: Some(range.clone()),
@@ -101,9 +103,8 @@ pub(super) async fn replay(visit: &Visit) -> Result<Plan> {
         @if topic == into { p.notice.warning { "Both topics are the same, so its consumers get the records again." } }
         @if to.is_some() { p { "If the records are not in the order of their timestamps, there can be more." } }
         @if is_by_key { p { "Each copy goes to the partition that Java's clients choose for its key." } }
-        @else if sources == targets { p { "Each copy goes to the partition with the same number." } }
-        @else { p.notice.warning { "The topics have " (sources) " and " (counted(targets, "partition")) ". Copies go by the number of their partition, so producers can put their keys elsewhere." } }
-        p { "The copies keep their timestamps, and lose the headers that begin with " code { "chronos-" } "." }
+        @else { p { "Each copy goes to the partition with the same number." } }
+        p { "The copies " @if new_timestamps { "get new" } @else { "keep their" } " timestamps, and lose the headers that begin with " code { "chronos-" } "." }
     };
     let command = Command::new("replay start")
         .argument(&topic)
@@ -116,6 +117,11 @@ pub(super) async fn replay(visit: &Visit) -> Result<Plan> {
         .options("key", params.optional("key"))
         .options("header", params.optional("header"));
     let command = command.options("records-per-second", rate.map(|rate| rate.to_string()));
+    let command = if new_timestamps {
+        command.flag("new-timestamps")
+    } else {
+        command
+    };
     let (command, partitioning) = if is_by_key {
         (command.flag("by-key"), pb::ReplayPartitioning::Key)
     } else {
@@ -128,6 +134,7 @@ pub(super) async fn replay(visit: &Visit) -> Result<Plan> {
         range: Some(range),
         filter: visit.replay_filter(),
         target_topic: into,
+        new_timestamps,
         records_per_second: rate.unwrap_or(0),
         ..Default::default()
     };

@@ -139,6 +139,12 @@ fn spec(
     let partitioning = pb::ReplayPartitioning::try_from(request.partitioning);
     let partitioning = partitioning
         .map_err(|_| invalid("partitioning", "is not a value of ReplayPartitioning"))?;
+    let by_key = match partitioning {
+        pb::ReplayPartitioning::Unspecified => (image.topic_by_id(target_id))
+            .is_some_and(|target| target.partitions.len() != source.partitions.len()),
+        pb::ReplayPartitioning::Same => false,
+        pb::ReplayPartitioning::Key => true,
+    };
     let rate = |field: &str, limit: i64| {
         u64::try_from(limit).map_err(|_| invalid(field, "must not be negative"))
     };
@@ -176,7 +182,7 @@ fn spec(
         key: wanted.key,
         header: wanted.header,
         message_id: wanted.message_id,
-        by_key: partitioning == pb::ReplayPartitioning::Key,
+        by_key,
         keeps_chronos_headers: request.keep_chronos_headers,
         removed_headers: request.remove_headers.clone(),
         set_headers: headers
@@ -369,6 +375,7 @@ pub(crate) fn job_status(error: &JobError) -> Status {
         JobError::Ended => status(Code::FailedPrecondition, "JOB_ENDED", message),
         JobError::NotEnded => status(Code::FailedPrecondition, "JOB_NOT_ENDED", message),
         JobError::TooMany => status(Code::ResourceExhausted, "TOO_MANY_JOBS", message),
+        JobError::Expired { .. } => invalid("target_topic", message),
         JobError::Source(error) => replay_status(error),
         JobError::Gone(_) => topic_not_found(message),
         JobError::Passing(_) => errors::unavailable("PARTITION_OFFLINE", message),

@@ -14,14 +14,19 @@ use super::{BridgeError, BridgeJobs};
 pub const STATES_MAX: usize = 200;
 
 impl BridgeJobs {
-    /// Returns the options of a request as they are stored. Unless the user has decided, a new pull job waits for its inbox, and an existing one stays
-    /// as it is.
+    /// Returns the options of a request as they are stored. Unless the user has decided, a new pull job waits for its inbox and stores tombstones, and
+    /// an existing one stays as it is.
     pub(super) fn with_defaults(&self, id: &str, mut options: ForwardOptions) -> ForwardOptions {
         if let Some(pull) = &mut options.pull {
             let image = self.metadata.image();
             let known = (image.bridge_jobs.get(id)).and_then(|job| job.options.pull.as_ref());
             let default = known.is_none_or(PullOptions::waits);
             pull.waits_for_inbox = pull.waits_for_inbox.unwrap_or(default).then_some(true);
+            let of_new_job =
+                pull.key_is_schedule_key && !pull.has_scheduler_headers && image.is_upgraded();
+            let known = known.filter(|known| known.key_is_schedule_key && pull.key_is_schedule_key);
+            let default = known.map_or(of_new_job, |known| known.stores_tombstones.is_some());
+            pull.stores_tombstones = pull.stores_tombstones.unwrap_or(default).then_some(true);
         }
         options
     }

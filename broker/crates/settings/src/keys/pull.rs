@@ -3,7 +3,7 @@
 use super::key::{Key, key};
 use crate::kind::{I64, Kind};
 
-pub(super) const KEYS: [Key; 15] = [
+pub(super) const KEYS: [Key; 16] = [
     key(
         "pull.bootstrap.servers",
         Kind::Text,
@@ -81,6 +81,12 @@ pub(super) const KEYS: [Key; 15] = [
         Kind::Bool,
         "false",
         "With pull.key.is.schedule.key: give records the same headers and key as etf1/kafka-message-scheduler does when it delivers them.",
+    ),
+    key(
+        "pull.tombstones",
+        Kind::Text,
+        "",
+        "With pull.key.is.schedule.key: store a tombstone, or drop it when it has cancelled its key. Without a value, a new job uses store, or drop with pull.scheduler.headers, and an existing job keeps its value.",
     ),
     key(
         "pull.wait.for.inbox",

@@ -1,6 +1,6 @@
 //! The table of topic settings: those of Kafka 4.3 with its types, limits and defaults, and our own, which begin with `chronos.`.
 
-use common::record_defaults::{DELAY_SETTING, KEY_SETTING};
+use common::record_defaults::{DELAY_SETTING, KEY_SETTING, TOMBSTONES_SETTING};
 
 use crate::{CODECS, Config, Kind};
 
@@ -66,7 +66,7 @@ const I32: i64 = i32::MAX as i64;
 const I64: i64 = i64::MAX;
 
 /// All topic settings, sorted by name.
-pub(super) const TOPIC_KEYS: [Key; 49] = [
+pub(super) const TOPIC_KEYS: [Key; 50] = [
     acts(
         super::COPIED_HEADERS,
         Kind::OneOf(&["ignore", "obey"]),
@@ -150,6 +150,12 @@ pub(super) const TOPIC_KEYS: [Key; 49] = [
         Kind::ListOf(&["java", "librdkafka", "sarama"]),
         Value("java,librdkafka,sarama"),
         "The partitioners that agree with all schedule keys of the topic so far. The node narrows this list by itself. You can reset or set it while the topic holds no schedule key.",
+    ),
+    acts(
+        TOMBSTONES_SETTING,
+        Kind::OneOf(&["store", "drop"]),
+        Value("store"),
+        "What happens to a tombstone that cancels its key because of chronos.key.is.schedule.key. With store, consumers get it at once. With drop, they do not, unless the topic is compacted. Topics of releases up to 0.4.0 have the default drop.",
     ),
     acts(
         "cleanup.policy",

@@ -183,7 +183,6 @@ fn a_partition_goes_back_to_the_start_of_an_epoch_that_the_leader_lacks() {
     partitions.on_new_leader(&place(0), 0);
     assert!(!partitions.has_new_leader(&place(0), 0));
     let refusal = Refusal {
-        is_too_large: false,
         offset: 15,
         cause: Cause::other("too large"),
     };
@@ -219,7 +218,6 @@ fn a_restored_partition_continues_at_the_progress_of_the_node() {
 fn a_refused_record_is_known_when_it_is_read_again() {
     let mut partitions = started(&topics(1, 2), &Stored::default());
     let refusal = Refusal {
-        is_too_large: false,
         offset: 4,
         cause: Cause::other("too large"),
     };
@@ -264,6 +262,22 @@ fn a_restored_log_that_has_grown_again_is_forwarded_from_the_progress_of_the_bac
     damaged.revalidate_start_offsets();
     damaged.start(&place(0), bounds(0, 100), None);
     assert_eq!(positions(&damaged), [60]);
+}
+
+#[test]
+fn a_progress_that_the_node_does_not_know_is_never_trusted_without_its_last_record() {
+    let mut stored = stored(1, 60);
+    stored.partitions.get_mut(&place(0)).unwrap().last_timestamp = Some(7);
+    for (known, is_needed) in [(10, true), (60, false)] {
+        let mut partitions = Partitions::new(stored.clone());
+        partitions.update(&topics(1, 1));
+        partitions.start(&place(0), bounds(0, 100), of_node(known));
+        assert_eq!(partitions.needs_last_record(&place(0)), is_needed);
+        partitions.skip_comparisons();
+        partitions.revalidate_start_offsets();
+        partitions.start(&place(0), bounds(0, 100), of_node(known));
+        assert_eq!(positions(&partitions), [60 - i64::from(is_needed)]);
+    }
 }
 
 #[test]

@@ -8,7 +8,7 @@ use super::{Destination, Failure, Origin, Session};
 use crate::forward::{
     batch::BatchLimit,
     cause::{Cause, CauseKind},
-    dead_letter::{self, Identity, Source},
+    dead_letter::{Identity, Source},
     partitions::Refusal,
 };
 
@@ -62,23 +62,17 @@ impl Session<'_, '_> {
         output::warn(&format!(
             "{place}, offset {offset} goes to the topic {topic}: {cause}"
         ));
-        // The producer of a pulled record got no refusal, so one record must not stop the partition.
-        let is_whole = !(dead_letter::is_pulled(record)
-            && self
-                .partitions
-                .refusal(place, offset)
-                .is_some_and(|refusal| refusal.is_too_large));
         let source = Source {
             place: place.clone(),
             offset,
             identity: (self.topics.get(&place.topic)).map(|topic| Identity::of(record, topic.id)),
         };
-        let headers = source.headers(&settings.job, is_whole.then_some(record), cause);
+        let headers = source.headers(&settings.job, record, cause);
         let destination = Destination {
             topic,
             partition: None,
-            key: record.key().filter(|_| is_whole),
-            value: record.payload().filter(|_| is_whole),
+            key: record.key(),
+            value: record.payload(),
             // With an old timestamp, the dead-letter topic could refuse the record, or delete it at once.
             timestamp: None,
             is_dead_letter: true,
@@ -88,14 +82,24 @@ impl Session<'_, '_> {
 
     /// Stops reading a partition until its next record is tried again.
     fn wait(&mut self, place: &TopicPartition, offset: i64, cause: &str) {
-        let refused = &mut self.worker.refused;
-        if refused.add(place, offset, cause, Instant::now()) {
-            let end = match self.worker.settings.dead_letter_topic {
-                None => {
-                    " until the target accepts the record; with --dead-letter-topic, such records go to another topic"
-                }
-                Some(_) => "",
-            };
+        let end = match self.worker.settings.dead_letter_topic {
+            None => {
+                " until the target accepts the record; with --dead-letter-topic, such records go to another topic"
+            }
+            Some(_) => "",
+        };
+        self.wait_until(place, offset, cause, end);
+    }
+
+    /// Lets a partition wait. `end` continues the sentence of the log that says when the worker tries again.
+    pub(super) fn wait_until(
+        &mut self,
+        place: &TopicPartition,
+        offset: i64,
+        cause: &str,
+        end: &str,
+    ) {
+        if (self.worker.refused).add(place, offset, cause, Instant::now()) {
             output::warn(&format!(
                 "{place} is not forwarded from offset {offset} on: {cause}. The worker tries again{end}"
             ));
@@ -119,25 +123,17 @@ impl Session<'_, '_> {
         let (place, offset) = batch.first;
         match self.partitions.refusal(&place, offset) {
             // The record was sent to the dead-letter topic.
-            Some(refusal) if cause.kind == CauseKind::TooLarge && !refusal.is_too_large => {
-                let refusal = Refusal {
-                    is_too_large: true,
-                    ..refusal.clone()
-                };
-                self.partitions.refuse(&place, refusal);
-            }
             Some(refusal) => {
-                let cause = format!("{}. The dead-letter topic: {cause}", refusal.cause);
+                let cause = format!(
+                    "{}. The dead-letter topic: {cause}. To discard the record, run chronosctl topic trim {} -p {} --before {}",
+                    refusal.cause,
+                    place.topic,
+                    place.partition,
+                    offset + 1
+                );
                 self.wait(&place, offset, &cause);
             }
-            None => self.partitions.refuse(
-                &place,
-                Refusal {
-                    offset,
-                    cause,
-                    is_too_large: false,
-                },
-            ),
+            None => self.partitions.refuse(&place, Refusal { offset, cause }),
         }
         Ok(())
     }

@@ -170,3 +170,11 @@ fn the_delay_of_the_topic_counts_from_the_append_too() {
         assert!(job.schedule_key(&long).unwrap().starts_with(b"sha256:"));
     }
 }
+
+#[test]
+fn a_stored_tombstone_replaces_its_key_without_a_delay() {
+    let mut rules = rules(5_000, true, RecordDefaults::default());
+    assert_eq!(commands(&rules, None, &[]), "cancel k");
+    rules.stores_tombstones = true;
+    assert_eq!(commands(&rules, None, &[]), "k");
+}

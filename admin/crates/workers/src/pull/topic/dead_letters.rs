@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use admin_client::{
-    batch::{Batch, Record},
+    batch::Batch,
     time::now_ms,
     wire::{self, TopicPartition},
 };
@@ -14,20 +14,15 @@ use super::{BYTES_MAX, Outcome, Sink, UNCOMPRESSED_BYTES_MAX};
 use crate::pull::dead_letter::Letter;
 
 impl Sink {
-    /// Sends a dead letter, or only its place if it is too large. See [`Letter::to_record`] for the arguments.
+    /// Sends a dead letter. See [`Letter::to_record`] for the arguments.
     pub(in crate::pull) async fn send_dead_letter(
         &mut self,
-        mut letter: Letter<'_>,
+        letter: &Letter<'_>,
         (inbox, why): (&str, &str),
         again: Option<i64>,
     ) -> anyhow::Result<Outcome> {
-        let batch = |letter: &Letter<'_>| Batch::of(&letter.to_record(inbox, why, again, now_ms()));
-        let outcome = self.produce_dead_letter(batch(&letter)).await?;
-        if !matches!(outcome, Outcome::Refused(..)) {
-            return Ok(outcome);
-        }
-        letter.record = Record::default();
-        self.produce_dead_letter(batch(&letter)).await
+        let batch = Batch::of(&letter.to_record(inbox, why, again, now_ms()));
+        self.produce_dead_letter(batch).await
     }
 
     /// Returns the offsets of the dead-letter topic; `None` while it has no leader.

@@ -5,7 +5,9 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use bytes::Bytes;
 use common::{
     headers::{CANCEL, DELIVER_AFTER, DELIVER_AT, REPEAT, REPEAT_STATE, REPEAT_ZONE, SCHEDULE_KEY},
-    record_defaults::{ImpliedAction, KEY_SETTING, OwnRequest, RecordDefaults, RecordFacts},
+    record_defaults::{
+        ImpliedAction, KEY_SETTING, OwnRequest, RecordDefaults, RecordFacts, TOMBSTONES_SETTING,
+    },
 };
 use maud::{Markup, html};
 use proto::{admin::v1 as pb, time::millis};
@@ -188,7 +190,9 @@ fn key_of(topic: &pb::Topic, record: &pb::ProduceRecordRequest) -> Option<(Bytes
         request,
     });
     let key = header(SCHEDULE_KEY).or(implied.schedule_key.as_deref())?;
-    let cancels = request == OwnRequest::CancelByKey || implied.action == ImpliedAction::Cancel;
+    let cancels = request == OwnRequest::CancelByKey
+        || implied.action == ImpliedAction::Cancel
+            && topic.setting(TOMBSTONES_SETTING) != Some("store");
     Some((Bytes::copy_from_slice(key), cancels))
 }
 

@@ -19,6 +19,16 @@ pub enum JobError {
     /// The target refuses a record.
     #[error("the target refuses a record: {0}")]
     Refused(String),
+    /// The retention of the target would delete a copy at once.
+    #[error(
+        "the record at {partition}:{offset} is older than retention.ms of the target, which would delete its copy at once; use --new-timestamps, begin later, or raise that setting"
+    )]
+    Expired {
+        /// The source partition.
+        partition: i32,
+        /// The offset in the source.
+        offset: i64,
+    },
     /// A partition of the target ends before the records that the job has appended.
     #[error(
         "{0} has lost records of this job: was there an unclean election or a recovery? A new job appends all records again, so give it an empty topic"

@@ -12,6 +12,7 @@
 mod append;
 mod calls;
 mod error;
+mod expiry;
 mod paced;
 mod partitions;
 mod read;
@@ -196,6 +197,7 @@ impl ReplayJobs {
         if context.metadata.image().replay_jobs.len() >= JOBS_MAX {
             return Err(JobError::TooMany);
         }
+        self.partitions.check_first_ages(&spec).await?;
         let mut producers = Vec::with_capacity(spec.spans.len());
         for _ in &spec.spans {
             producers.push(context.producer_ids.next(&context.metadata).await?);

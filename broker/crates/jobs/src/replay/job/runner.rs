@@ -345,6 +345,7 @@ impl Source {
             wanted: super::wanted(&job.spec),
         };
         let (records, next, is_read) = partitions.read(self.key, request).await?;
+        partitions.check_ages(&job.spec, &records)?;
         (self.next, self.is_read) = (next, is_read);
         self.ready.extend(records);
         Ok(())

@@ -45,23 +45,23 @@ pub(crate) fn pass<S: Shard>(
 }
 
 /// Checks which offsets have expired, as a node does. `latest_due` returns the due time of a topic; `None` if a leader does not answer.
+/// Each offset has an unread record.
 pub(crate) fn expire(
     shard: &mut GroupShard,
     log: &mut Vec<KeyValue>,
     now: Now,
     latest_due: impl Fn(&str) -> Option<i64>,
 ) {
-    let topics = shard
-        .topics_without_due_time()
-        .into_iter()
-        .filter_map(|topic| {
-            let (id, due) = (TopicId::from_u128(1), DueTime(latest_due(&topic)?));
-            Some((topic, LatestDueTime { id, due }))
-        });
+    let unread = shard.positions_without_due_time();
+    let topics = unread.iter().filter_map(|position| {
+        let (id, due) = (TopicId::from_u128(1), DueTime(latest_due(&position.topic)?));
+        Some((position.topic.clone(), LatestDueTime { id, due }))
+    });
     let due_times = DueTimes {
         paused_ms: 0,
         asked: now.wall,
         topics: topics.collect(),
+        unread,
     };
     loop {
         let decided = shard.expire(&due_times, now);

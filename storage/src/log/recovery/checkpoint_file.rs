@@ -45,6 +45,9 @@ pub(crate) struct Checkpoint {
     /// The recent cancels of operators below `log_end`.
     #[serde(default, skip_serializing_if = "Undoable::is_empty")]
     pub(super) undoable: Undoable,
+    /// Whether a record was held below `log_end`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) has_held: bool,
 }
 
 fn may_have() -> bool {
@@ -125,6 +128,7 @@ pub(crate) struct Captured {
     pub(super) message_ids: bool,
     pub(super) forgets_end: Offset,
     pub(super) undoable: Undoable,
+    pub(super) has_held: bool,
     /// Bytes between the last checkpoint and this state.
     pub(super) bytes: u64,
 }

@@ -96,6 +96,7 @@ impl Log {
             message_ids: self.may_have_message_ids(),
             forgets_end: writer.state.forgets_end,
             undoable: writer.state.undoable,
+            has_held: writer.state.has_held,
             bytes,
         }))
     }
@@ -147,6 +148,7 @@ impl Log {
             message_ids: captured.message_ids,
             forgets_end: Some(captured.forgets_end.0),
             undoable: captured.undoable,
+            has_held: captured.has_held,
         };
         let meta = self.dir.join("meta");
         checkpoint_file::write(&*self.disk, &meta, &at, &captured.producers)?;

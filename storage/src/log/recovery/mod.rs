@@ -278,6 +278,7 @@ pub(super) fn read_segments(
             epochs: start.at.leader_epochs,
             forgets_end: Offset(start.at.forgets_end.unwrap_or(start.at.log_end)),
             undoable: start.at.undoable,
+            has_held: start.at.has_held,
         };
         recovered.no_ids_below = (!start.at.message_ids).then_some(Offset(start.at.log_end));
         trusted = start.at.position;

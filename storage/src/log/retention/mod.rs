@@ -203,6 +203,11 @@ impl Log {
         Ok(retained)
     }
 
+    /// Returns whether the log has had a held record, even if that is removed by now.
+    pub fn has_held(&self) -> bool {
+        self.writer().state.has_held
+    }
+
     /// Returns the part of the log that the undo of an operator's recent cancels needs. The caller of [`Self::retain`] must keep it.
     pub fn kept_for_undo(&self, now_ms: i64) -> Option<KeptForUndo> {
         self.writer().state.undoable.kept(now_ms)

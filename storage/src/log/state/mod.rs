@@ -33,6 +33,8 @@ pub(super) struct LogState {
     /// No FORGET frame was ever appended from this offset on.
     pub(super) forgets_end: Offset,
     pub(super) undoable: Undoable,
+    /// Whether a record was ever held, as far as this replica has seen.
+    pub(super) has_held: bool,
 }
 
 impl LogState {
@@ -57,7 +59,9 @@ impl LogState {
             index.push(header, index_interval_bytes, first.is_none(), arms, oldest);
             first.get_or_insert(header);
             is_hidden &= header.is_hidden();
-            holds |= header.is_hidden() && header.is_transactional() && header.records_count > 0;
+            let has_hidden_records = header.is_hidden() && header.records_count > 0;
+            holds |= has_hidden_records && header.is_transactional();
+            self.has_held |= has_hidden_records;
         }
         let Some(first) = first else {
             return;

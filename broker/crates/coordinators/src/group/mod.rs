@@ -36,7 +36,7 @@ pub use consumer::{
 };
 pub use offsets::{Commit, Committed};
 pub use service::Groups;
-pub use shard::{DueTimes, GroupShard, LatestDueTime, Listed};
+pub use shard::{DueTimes, GroupShard, LatestDueTime, Listed, Position};
 pub use share::{
     GROUP_ID_MAX, STREAM_MEMBER_PREFIX, SUBSCRIPTION_BYTES_MAX, ShareHeartbeat, is_share_member_id,
 };

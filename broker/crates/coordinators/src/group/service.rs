@@ -232,13 +232,13 @@ impl Groups {
         }
     }
 
-    /// Returns the topics whose latest due time [`Self::expire`] needs.
-    pub fn topics_without_due_time(&self) -> HashSet<String> {
+    /// Returns the offsets about which [`Self::expire`] needs answers.
+    pub fn positions_without_due_time(&self) -> HashSet<super::Position> {
         let shards = 0..self.0.partitions().unwrap_or(0);
         // An error means that the shard is on another node, or not loaded yet.
-        let topics =
-            shards.flat_map(|shard| self.0.read(shard, GroupShard::topics_without_due_time));
-        topics.flatten().collect()
+        let positions =
+            shards.flat_map(|shard| self.0.read(shard, GroupShard::positions_without_due_time));
+        positions.flatten().collect()
     }
 
     /// Removes the offsets and groups that have expired. A group keeps its offsets if a due time that it needs is missing.

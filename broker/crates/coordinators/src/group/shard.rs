@@ -19,7 +19,7 @@ use settings::{GroupConfig, LiveConfig};
 use storage::control::MarkerKind;
 use tokio::sync::oneshot;
 
-pub use self::expiry::{DueTimes, LatestDueTime};
+pub use self::expiry::{DueTimes, LatestDueTime, Position};
 use super::{
     Images,
     classic::{

@@ -1,16 +1,20 @@
 //! Expires the offsets of the groups that this node coordinates.
 
-use std::{collections::HashSet, sync::Arc, time::Duration};
+use std::{
+    collections::{HashMap, HashSet},
+    sync::Arc,
+    time::Duration,
+};
 
 use common::units::{DueTime, PartitionKey, TimestampMs, TopicId};
-use coordinators::group::{DueTimes, LatestDueTime};
+use coordinators::group::{DueTimes, LatestDueTime, Position};
 use data_plane::Broker;
 use metadata::Topic;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
-use super::{Question, ask};
+use super::{Question, ask, lag::RecordsLeft};
 
 /// How long a leader may search its partitions, and how long the changes may take to be committed.
 const TIMEOUT: Duration = Duration::from_mins(1);
@@ -34,13 +38,15 @@ async fn check(broker: &Broker) -> anyhow::Result<()> {
         return Ok(());
     }
     let groups = broker.groups.clone();
-    let topics = tokio::task::spawn_blocking(move || groups.topics_without_due_time()).await?;
-    let due_times = due_times(broker, topics).await;
+    let positions =
+        tokio::task::spawn_blocking(move || groups.positions_without_due_time()).await?;
+    let due_times = due_times(broker, positions).await;
     Ok(timeout(TIMEOUT, broker.groups.expire(&due_times)).await??)
 }
 
-/// Returns the latest due times of the topics of which all leaders answer.
-async fn due_times(broker: &Broker, names: HashSet<String>) -> DueTimes {
+/// Returns the latest due times of the topics of which all leaders answer, and the positions with unread records.
+async fn due_times(broker: &Broker, positions: HashSet<Position>) -> DueTimes {
+    let names: HashSet<_> = positions.iter().map(|at| at.topic.clone()).collect();
     // The times of commits do not follow the steps of a test.
     let asked = TimestampMs(broker.clock.wall().0 - broker.clock.moved_ms());
     let image = broker.metadata.image();
@@ -58,14 +64,36 @@ async fn due_times(broker: &Broker, names: HashSet<String>) -> DueTimes {
         }
         Some((name, LatestDueTime { id, due }))
     });
+    let topics: HashMap<_, _> = topics.collect();
+    let has_held = topics.values().any(|topic| topic.due > DueTime(0));
+    let unread = if has_held {
+        unread(broker, positions).await
+    } else {
+        HashSet::new()
+    };
+    let retention_ms = broker.config.get().groups.offsets_retention_ms;
+    let now = broker.now();
+    // After a step of the clock, the earlier time counts.
+    let doubted_ms = broker
+        .clock
+        .expiry_time()
+        .map_or(i64::MAX, |time| (now.0 - time.0).max(0));
     DueTimes {
         asked,
-        topics: topics.collect(),
-        paused_ms: (image.backup).paused_ms(
-            broker.config.get().groups.offsets_retention_ms,
-            broker.now().0,
-        ),
+        topics,
+        unread,
+        paused_ms: (image.backup.paused_ms(retention_ms, now.0)).saturating_add(doubted_ms),
     }
+}
+
+/// Returns the positions behind which their leaders have a record.
+async fn unread(broker: &Broker, mut positions: HashSet<Position>) -> HashSet<Position> {
+    let asked = positions
+        .iter()
+        .map(|at| (at.topic.as_str(), at.partition, at.offset));
+    let left = RecordsLeft::at(broker, asked.collect()).await;
+    positions.retain(|at| left.get(&at.topic, at.partition, at.offset) > Some(0));
+    positions
 }
 
 fn partitions(topic: &Topic) -> impl Iterator<Item = PartitionKey> {

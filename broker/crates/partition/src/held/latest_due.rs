@@ -9,8 +9,8 @@ use super::HeldRecords;
 const NO_DUE_TIME: DueTime = DueTime::PAUSED;
 
 impl HeldRecords {
-    /// Returns the latest due time of the records that are held, also in open transactions, or that this leader has delivered; 0 if there
-    /// are none. Blocks on the disk.
+    /// Returns the latest due time of the records that are held, also in open transactions, or that this leader has delivered. Without
+    /// any, returns 1 if the partition has ever held a record, and else 0. Blocks on the disk.
     pub fn latest_due(&self) -> Result<DueTime, StoreError> {
         let is_real = |due: &DueTime| *due < NO_DUE_TIME;
         // Records move through these three places in this order, so none is missed.
@@ -21,7 +21,9 @@ impl HeldRecords {
         };
         let (held, _) = self.read_snapshot(latest_timer)?;
         let fired = Some(self.lock().fired_to).filter(is_real);
-        Ok(not_committed.max(held).max(fired).unwrap_or(DueTime(0)))
+        let has_held = self.log.has_held() || self.size().records > 0;
+        let latest = not_committed.max(held).max(fired).unwrap_or(DueTime(0));
+        Ok(latest.max(DueTime(has_held.into())))
     }
 }
 
@@ -80,6 +82,7 @@ mod tests {
         assert_eq!(latest(&world), dues[0]);
         world.tick(later);
         assert_eq!((world.pending(), latest(&world)), (0, dues[0]));
+        assert!(latest(&world.restarted(later)) > 0, "it has held records");
     }
 
     #[test]

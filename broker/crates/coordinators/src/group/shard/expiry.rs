@@ -1,8 +1,8 @@
 //! Expires the offsets of groups. Source: Apache Kafka, `OffsetMetadataManager`.
 //!
-//! Unlike in Kafka, `offsets.retention.minutes` does not begin before the records are due that were held when the group stopped reading.
-//! The first check after that moment gets the latest due time of each of the group's topics, and stores it with the offsets. So records
-//! that are held later do not keep the group, and a new coordinator knows the time.
+//! Unlike in Kafka, a group that reads a topic with held records must first have had a chance to read them. Its `offsets.retention.minutes` begin
+//! when a check finds an unread record, and not before the records are due that are held then. That time is stored with the offsets. So records
+//! that are held later do not keep an abandoned group, and a new coordinator knows the time.
 
 use std::collections::{HashMap, HashSet};
 
@@ -25,8 +25,19 @@ const BATCH_BYTES: usize = 512 << 10;
 pub struct LatestDueTime {
     /// The id of the topic.
     pub id: TopicId,
-    /// The time; 0 if no record is held.
+    /// The time; 0 if the topic has never held a record.
     pub due: DueTime,
+}
+
+/// A committed offset, without its group.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Position {
+    /// The name of the topic.
+    pub topic: String,
+    /// The partition.
+    pub partition: i32,
+    /// The offset.
+    pub offset: i64,
 }
 
 /// The latest due times of topics.
@@ -36,6 +47,8 @@ pub struct DueTimes {
     pub asked: TimestampMs,
     /// The topics of which all leaders have answered.
     pub topics: HashMap<String, LatestDueTime>,
+    /// The positions behind which a record is known to lie.
+    pub unread: HashSet<Position>,
     /// The time that does not count for retention, because the cluster was being restored.
     pub paused_ms: i64,
 }
@@ -65,48 +78,58 @@ impl Idle<'_> {
         last.filter(|last| last.idle_period == self.period)
             .map(|last| last.due_ms)
     }
+
+    fn position(&self) -> Position {
+        Position {
+            topic: self.topic.clone(),
+            partition: self.partition,
+            offset: self.value.offset,
+        }
+    }
 }
 
-/// The changes of a check.
-#[derive(Default)]
-struct Changes {
-    records: Vec<KeyValue>,
-    /// The offsets, each with its group, for which no record is due. That is not worth a record in the log.
-    nothing_due: Vec<(String, String, i32, LastDue)>,
+/// Returns the time before which the retention of a group's idle offsets does not begin; 0 if there is none. Returns `None` while that time is
+/// not known, or the group has nothing to read yet. A group that returns for one record needs all of its offsets, so they share the time.
+fn last_due_ms(idle: &[Idle<'_>], due_times: &DueTimes) -> Option<i64> {
+    let stored = idle.iter().filter_map(Idle::last_found_due_time).max();
+    let new = || {
+        idle.iter()
+            .filter(|idle| idle.last_found_due_time().is_none())
+    };
+    let mut answered = 0;
+    for idle in new() {
+        answered = answered.max(due_times.topics.get(idle.topic)?.due.0);
+    }
+    if answered == 0 {
+        return Some(stored.unwrap_or(0));
+    }
+    let has_unread = new().any(|idle| due_times.unread.contains(&idle.position()));
+    has_unread.then(|| answered.max(due_times.asked.0).max(stored.unwrap_or(0)))
 }
 
 impl GroupShard {
-    /// Returns the topics whose latest due time [`Self::expire`] needs.
-    pub fn topics_without_due_time(&self) -> HashSet<String> {
-        let mut topics = HashSet::new();
+    /// Returns the offsets about which [`Self::expire`] needs answers.
+    pub fn positions_without_due_time(&self) -> HashSet<Position> {
+        let mut positions = HashSet::new();
         for (id, kept) in self.expiring_groups() {
             let idle = self.idle_offsets(id, &kept).into_iter();
-            topics.extend(
+            positions.extend(
                 idle.filter(|idle| idle.last_found_due_time().is_none())
-                    .map(|idle| idle.topic),
+                    .map(|idle| idle.position()),
             );
         }
-        topics.into_iter().cloned().collect()
+        positions
     }
 
     /// Stores due times, and removes expired offsets and the groups that are empty without them. The reply is false if more is left to do.
     pub fn expire(&mut self, due_times: &DueTimes, now: Now) -> Decision<bool> {
-        let mut changes = Changes::default();
+        let mut records = Vec::new();
         for (id, kept) in self.expiring_groups() {
-            let expired = self.expire_offsets((id, &kept), due_times, now.wall, &mut changes);
+            let expired = self.expire_offsets((id, &kept), due_times, now.wall, &mut records);
             let has_offsets = self.offsets.partitions(id).count() > expired
                 || self.transactional_offsets.has_group(id);
             if !has_offsets {
-                changes.records.extend(self.removal_if_empty(id));
-            }
-        }
-        let Changes {
-            mut records,
-            nothing_due,
-        } = changes;
-        for (id, topic, partition, last_due) in nothing_due {
-            if let Some(value) = self.offsets.get_mut(&id, &topic, partition) {
-                value.last_due = Some(last_due);
+                records.extend(self.removal_if_empty(id));
             }
         }
         let (all, mut bytes) = (records.len(), 0);
@@ -179,18 +202,11 @@ impl GroupShard {
         (id, kept): (&str, &KeptSince),
         due_times: &DueTimes,
         now: TimestampMs,
-        changes: &mut Changes,
+        records: &mut Vec<KeyValue>,
     ) -> usize {
         let retention_ms = (self.config().offsets_retention_ms).saturating_add(due_times.paused_ms);
         let idle = self.idle_offsets(id, kept);
-        // A group that returns for one record needs all of its offsets. While a due time is not known, it can be any.
-        let due_of = |idle: &Idle<'_>| {
-            let answered = || due_times.topics.get(idle.topic).map(|topic| topic.due.0);
-            idle.last_found_due_time()
-                .or_else(answered)
-                .unwrap_or(i64::MAX)
-        };
-        let due_ms = idle.iter().map(due_of).max().unwrap_or(0);
+        let due_ms = last_due_ms(&idle, due_times);
         let mut expired = 0;
         // A record for an offset would replace the one that an open transaction commits.
         for idle in idle
@@ -206,38 +222,30 @@ impl GroupShard {
             } = *idle;
             let until = match value.expires_ms {
                 set @ 0.. => set,
-                _ => since_ms.max(due_ms).saturating_add(retention_ms),
+                _ => due_ms.map_or(i64::MAX, |due_ms| {
+                    since_ms.max(due_ms).saturating_add(retention_ms)
+                }),
             };
             if now.0 >= until {
-                changes
-                    .records
-                    .push(record::offset(id, topic, partition, None));
+                records.push(record::offset(id, topic, partition, None));
                 expired += 1;
                 continue;
             }
             // The group may have held records between the question and its last commit.
             let is_new = idle.last_found_due_time().is_none() && since_ms < due_times.asked.0;
-            let Some(answer) = due_times.topics.get(topic).filter(|_| is_new) else {
-                continue;
-            };
-            let last_due = LastDue {
-                idle_period: period,
-                due_ms: answer.due.0,
-            };
-            if last_due.due_ms <= since_ms {
-                changes
-                    .nothing_due
-                    .push((id.to_owned(), topic.clone(), partition, last_due));
-                continue;
+            if let Some(due_ms) = due_ms.filter(|due_ms| is_new && *due_ms > 0)
+                && let Some(answer) = due_times.topics.get(topic)
+            {
+                let value = OffsetValue {
+                    topic_id: value.topic_id.or(Some(answer.id)),
+                    last_due: Some(LastDue {
+                        idle_period: period,
+                        due_ms,
+                    }),
+                    ..value.clone()
+                };
+                records.push(record::offset(id, topic, partition, Some(&value)));
             }
-            let value = OffsetValue {
-                topic_id: value.topic_id.or(Some(answer.id)),
-                last_due: Some(last_due),
-                ..value.clone()
-            };
-            changes
-                .records
-                .push(record::offset(id, topic, partition, Some(&value)));
         }
         expired
     }

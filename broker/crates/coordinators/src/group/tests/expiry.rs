@@ -30,6 +30,17 @@ impl World {
         self.now.wall.0 + days * DAY
     }
 
+    /// Returns the answers for a topic with this due time, in which the group has read all records.
+    fn answers(&self, due_ms: i64) -> DueTimes {
+        let (id, due) = (TopicId::from_u128(1), DueTime(due_ms));
+        DueTimes {
+            paused_ms: 0,
+            asked: self.now.wall,
+            topics: [("t".to_owned(), LatestDueTime { id, due })].into(),
+            unread: [].into(),
+        }
+    }
+
     fn commit_all(&mut self, topic: &str, partitions: i32) {
         let commits = (0..partitions).map(|partition| Commit {
             topic: topic.into(),
@@ -64,7 +75,23 @@ fn without_held_records_offsets_expire_as_in_kafka_and_nothing_else_is_written()
     let written = world.log.len();
     world.expire_after(1, NOTHING_HELD);
     assert_eq!(world.log.len(), written);
-    world.expire_after(7 * DAY, Some(world.in_days(300)));
+    world.expire_after(7 * DAY, NOTHING_HELD);
+    assert_eq!(world.state(), "Dead");
+}
+
+#[test]
+fn a_group_that_has_read_all_waits_for_records_that_are_held_after_it_has_left() {
+    let mut world = World::left();
+    world.expire_after(1, NOTHING_HELD);
+    world.pass(100 * DAY);
+    let decided = world.shard.expire(&world.answers(1), world.now);
+    assert!(world.perform(decided));
+    // The reminder is delivered, and the retention begins.
+    world.expire_after(100 * DAY, Some(1));
+    let mut world = world.restarted();
+    world.expire_after(7 * DAY - 1, NO_ANSWER);
+    assert_eq!(world.committed(), Some(5));
+    world.expire_after(1, NO_ANSWER);
     assert_eq!(world.state(), "Dead");
 }
 
@@ -98,7 +125,7 @@ fn a_held_record_keeps_the_offsets_of_all_topics_of_the_group() {
     let due = world.in_days(30);
     let latest_due = |topic: &str| Some(if topic == "reminders" { due } else { 0 });
     testing::expire(&mut world.shard, &mut world.log, world.now, latest_due);
-    assert!(world.shard.topics_without_due_time().is_empty());
+    assert!(world.shard.positions_without_due_time().is_empty());
     world.expire_after(36 * DAY, NO_ANSWER);
     assert_eq!(world.committed(), Some(5));
     world.expire_after(DAY, NO_ANSWER);
@@ -108,13 +135,9 @@ fn a_held_record_keeps_the_offsets_of_all_topics_of_the_group() {
 #[test]
 fn an_answer_from_before_the_last_commit_is_not_kept() {
     let mut world = World::new();
-    let (id, due) = (TopicId::from_u128(1), DueTime(0));
-    let early = DueTimes {
-        paused_ms: 0,
-        asked: world.now.wall,
-        topics: [("t".to_owned(), LatestDueTime { id, due })].into(),
-    };
+    let mut early = world.answers(1);
     world.commit(&Identity::default(), -1, 5).unwrap();
+    early.unread = world.shard.positions_without_due_time();
     let decided = world.shard.expire(&early, world.now);
     assert!(world.perform(decided));
     world.expire_after(1, Some(world.in_days(30)));

@@ -86,3 +86,17 @@ def test_held_records_follow_the_clock_of_their_node(scratch):
     node.set_clock(AHEAD)
     node.hold("set right", 100)
     node.fires("set back", "a second", "an hour", "set right")
+
+
+def test_a_clock_that_is_a_year_ahead_for_a_moment_delivers_nothing(scratch):
+    need_programs("cc")
+    node = SteppedNode(scratch)
+    create_topic(node.kafka, TOPIC)
+    node.hold("a day", 24 * HOUR_MS)
+    node.hold("a second", 1_000)
+    node.set_clock(AHEAD + 365 * 24)
+    wait_until("the record of a second is delivered", node.found)
+    assert "CLOCK_DIFFERS" in node.broker.ctl("cluster", "health").stdout
+    node.set_clock(AHEAD)
+    node.hold("set right", 100)
+    node.fires("a second", "set right")

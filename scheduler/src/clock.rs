@@ -19,6 +19,13 @@ pub struct TimeBounds {
     pub agreement: Agreement,
 }
 
+impl TimeBounds {
+    /// Returns the time by which data expires; `None` unless the clocks agree.
+    pub fn expiry_time(self) -> Option<TimestampMs> {
+        (self.agreement == Agreement::Agreed).then_some(self.earliest)
+    }
+}
+
 /// Whether the clocks of a cluster agree about the time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Agreement {
@@ -26,7 +33,7 @@ pub enum Agreement {
     Agreed,
     /// This node serves clients, although it has never reached another one.
     Unconfirmed,
-    /// No time has a majority, so that the bounds can be far apart.
+    /// No time has a majority, or the clock of a single node has just jumped, so that the bounds can be far apart.
     Disputed,
 }
 
@@ -51,10 +58,9 @@ pub trait Clock: Send + Sync + Debug + 'static {
         self.bounds().earliest
     }
 
-    /// Returns the time by which data expires; `None` while nothing may expire, because no second node confirms the time.
+    /// Returns the time by which data expires; `None` while nothing may expire, because the time is not confirmed.
     fn expiry_time(&self) -> Option<TimestampMs> {
-        let bounds = self.bounds();
-        (bounds.agreement == Agreement::Agreed).then_some(bounds.earliest)
+        self.bounds().expiry_time()
     }
 
     /// Returns how far [`Self::earliest`] is behind the clock of the machine, which ends sleeps of the kernel.

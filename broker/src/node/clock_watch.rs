@@ -2,8 +2,7 @@
 
 use std::time::Duration;
 
-use rustix::time::{ClockId, clock_gettime};
-use scheduler::{Clock, SystemClock};
+use cluster::single_clock::{Reading, STEP_MS_MAX};
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
@@ -17,11 +16,9 @@ const READ_MS_MAX: i64 = 50;
 pub(super) async fn run(stopped: CancellationToken) {
     let mut difference = ClockDifference::default();
     loop {
-        let before = since_boot_ms();
-        let wall = SystemClock.wall().0;
-        let after = since_boot_ms();
-        if after - before <= READ_MS_MAX
-            && let Some(step_ms) = difference.step(wall, after)
+        let now = Reading::now();
+        if Reading::now().boot_ms - now.boot_ms <= READ_MS_MAX
+            && let Some(step_ms) = difference.step(now.wall_ms, now.boot_ms)
         {
             report(step_ms);
         }
@@ -33,7 +30,12 @@ pub(super) async fn run(stopped: CancellationToken) {
 }
 
 fn report(step_ms: i64) {
-    if step_ms > 0 {
+    if step_ms.abs() > STEP_MS_MAX {
+        warn!(
+            step_ms,
+            "the clock was set by over an hour: the node believes the new time only if other nodes confirm it, or if it is the only node and the time lasts for five minutes"
+        );
+    } else if step_ms > 0 {
         warn!(
             step_ms,
             "the clock was set forward: held records that are due now are delivered"
@@ -44,12 +46,6 @@ fn report(step_ms: i64) {
             "the clock was set back: held records wait until it reaches their times"
         );
     }
-}
-
-/// Returns the time since the machine's boot. This clock cannot be set, and it includes suspended time.
-fn since_boot_ms() -> i64 {
-    let now = clock_gettime(ClockId::Boottime);
-    now.tv_sec * 1_000 + now.tv_nsec / 1_000_000
 }
 
 /// The last difference between wall time and the time since the machine's boot.

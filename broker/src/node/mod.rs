@@ -117,7 +117,10 @@ impl Node {
                 .await?;
         let clock = membership::node_clock(member.as_ref(), clock);
         // The clients of groups and transactions must outlast a step of a test's clock.
-        let unmoved_clock = membership::node_clock(member.as_ref(), Arc::new(SystemClock));
+        let unmoved_clock = match for_tests {
+            Some(_) => Arc::new(SystemClock),
+            None => Arc::clone(&clock),
+        };
         let at = ports.addresses()?;
         let Opened {
             metrics,
@@ -266,7 +269,7 @@ fn open_folder(config: &Config, is_for_tests: bool) -> anyhow::Result<Arc<DataDi
 fn clock(for_tests: Option<&ForTests>) -> Arc<dyn Clock> {
     match for_tests {
         Some(for_tests) => Arc::<scheduler::ShiftedClock>::clone(&for_tests.clock),
-        None => Arc::new(SystemClock),
+        None => Arc::new(cluster::single_clock::SingleClock::default()),
     }
 }
 

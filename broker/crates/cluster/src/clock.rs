@@ -9,11 +9,15 @@ use scheduler::{Agreement, Clock, SystemClock, TimeBounds};
 use tokio::time::Instant;
 use tracing::{info, warn};
 
+use crate::single_clock::SingleClock;
+
 /// The clocks of this node and of the others, which heartbeats measure.
 #[derive(Debug)]
 pub struct ClusterClock {
     started: Instant,
     state: Mutex<State>,
+    /// The clock while the cluster has no other node.
+    alone: SingleClock,
 }
 
 #[derive(Debug)]
@@ -47,9 +51,7 @@ impl State {
 
     /// Returns the bounds while no other clock is known.
     fn bounds_of_own_clock(&self, own: TimestampMs) -> TimeBounds {
-        let (earliest, agreement) = if self.others.is_empty() {
-            (own, Agreement::Agreed)
-        } else if self.may_serve_alone {
+        let (earliest, agreement) = if self.may_serve_alone {
             (own, Agreement::Unconfirmed)
         } else {
             // Another voter must answer before this node serves clients, so this state is short.
@@ -68,6 +70,7 @@ impl ClusterClock {
         let skew_ms_max = i64::try_from(skew_max.as_millis()).unwrap_or(i64::MAX);
         Self {
             started: Instant::now(),
+            alone: SingleClock::default(),
             state: Mutex::new(State {
                 clocks: Clocks::new(skew_ms_max),
                 others: BTreeSet::new(),
@@ -82,6 +85,12 @@ impl ClusterClock {
             wall: SystemClock.wall().0,
             monotonic: i64::try_from(self.started.elapsed().as_millis()).unwrap_or(i64::MAX),
         }
+    }
+
+    /// Returns the most likely time and its bounds; `None` while the cluster has no other node.
+    fn time(&self, now: Now) -> Option<(TimestampMs, TimeBounds)> {
+        let state = self.state.lock();
+        (!state.others.is_empty()).then(|| state.time(now))
     }
 
     /// Takes over which other nodes the cluster has, and whether this node is its only voter.
@@ -128,18 +137,26 @@ impl ClusterClock {
 
 impl Clock for ClusterClock {
     fn wall(&self) -> TimestampMs {
-        let now = self.now();
-        self.state.lock().time(now).0
+        (self.time(self.now())).map_or_else(|| self.alone.wall(), |(wall, _)| wall)
     }
 
     fn bounds(&self) -> TimeBounds {
-        let now = self.now();
-        self.state.lock().time(now).1
+        (self.time(self.now())).map_or_else(|| self.alone.bounds(), |(_, bounds)| bounds)
+    }
+
+    fn expiry_time(&self) -> Option<TimestampMs> {
+        (self.time(self.now())).map_or_else(
+            || self.alone.expiry_time(),
+            |(_, bounds)| bounds.expiry_time(),
+        )
     }
 
     fn behind_machine_ms(&self) -> i64 {
         let now = self.now();
-        now.wall - self.state.lock().time(now).1.earliest.0
+        (self.time(now)).map_or_else(
+            || self.alone.behind_machine_ms(),
+            |(_, bounds)| now.wall - bounds.earliest.0,
+        )
     }
 }
 

@@ -27,6 +27,7 @@ mod operator;
 pub mod placement;
 mod readiness;
 pub mod replicas;
+pub mod single_clock;
 pub mod single_node;
 pub mod space;
 pub mod stop_check;

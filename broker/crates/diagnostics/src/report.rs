@@ -37,6 +37,8 @@ pub enum ClockDoubt {
     Disputed,
     /// It has reached no other node since its start.
     Unconfirmed,
+    /// It is the only node, and its clock has just jumped.
+    Jumped,
 }
 
 /// The state of a node.
@@ -156,6 +158,9 @@ pub fn own(broker: &Broker) -> NodeReport {
         needed_comparisons: member.map_or_default(|member| member.needed_comparisons()),
         clock_doubt: match broker.clock.bounds().agreement {
             Agreement::Unconfirmed => Some(ClockDoubt::Unconfirmed),
+            Agreement::Disputed if broker.metadata.image().brokers.len() == 1 => {
+                Some(ClockDoubt::Jumped)
+            }
             _ => (verdict == Some(ClockVerdict::Disputed)).then_some(ClockDoubt::Disputed),
         },
         knows_access: true,

@@ -157,6 +157,9 @@ fn clock_problem(report: &NodeReport) -> Option<&'static str> {
         Some(ClockDoubt::Unconfirmed) => Some(
             "no other node has confirmed its clock, so retention by time and compaction wait; start the other node, or give it up with chronosctl cluster remove",
         ),
+        Some(ClockDoubt::Jumped) => Some(
+            "its clock has jumped by over an hour, so for five minutes it delivers by the earlier time, refuses relative delays and append times, and lets nothing expire; if the new time is wrong, correct it now",
+        ),
         None => report.clock_is_off.then_some(
             "its clock differs from those of the other nodes, which lead its partitions if they can; synchronize it, for example with chrony",
         ),

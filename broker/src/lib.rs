@@ -28,6 +28,7 @@
 //! | `background::scrub` | 1, and 1 more in a cluster | finding damage in logs | a timer | shutdown |
 //! | `background::zones` | 1 | planning schedules again with other zone data | a timer | shutdown |
 //! | `schedule_calls::share_limits` (in `data-plane`) | 1 in a cluster | this node's shares of the topics' limits of deliveries | a timer, metadata images | shutdown |
+//! | `cluster::growth` (in `grpc-services`) | 1 in a cluster | the first replication of a grown node's topics | metadata images | shutdown |
 //! | `key_placements::missed_cancels` (in `data-plane`) | 1 | looking for the keys of cancels in other partitions | a timer | shutdown |
 //! | `replay::job` | 1, and 1 for each running job | the progress of a job | metadata images | shutdown |
 //! | `bridge::supervisor` | 1, and 1 for each running job | worker processes, the progress of jobs | metadata images, reports | shutdown |

@@ -370,6 +370,8 @@ fn maintain(
     tasks.spawn("syncing logs", sync_busy_logs(registry(), stopped()));
     if registry().is_member() {
         tasks.spawn("preparing to lead", prepare::run(registry(), stopped()));
+        let replicate = grpc_services::replicate_when_grown(Arc::clone(broker), stopped());
+        tasks.spawn("replicating the topics of the first node", replicate);
     }
     let suspects = scrub::run_for_suspects(registry(), stopped());
     tasks.spawn("searching suspect segments for damage", suspects);

@@ -1,5 +1,6 @@
 //! `ClusterService`: reads the metadata image and the reports of all nodes. [`operations`] moves replicas and leaders as [`plans`] decides.
 
+pub(super) mod growth;
 mod nodes;
 mod operations;
 mod plans;

@@ -78,6 +78,7 @@ use self::{
     server::{Calls, Connections},
 };
 pub use self::{
+    cluster::growth::replicate_when_grown,
     encoded::REQUEST_BYTES_MAX,
     field_limits::{BYTES_MAX as FIELD_BYTES_MAX, ENTRIES_MAX as FIELD_ENTRIES_MAX},
     local::LocalApi,

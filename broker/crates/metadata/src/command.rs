@@ -171,6 +171,11 @@ pub enum Command {
         /// See [`Topic::forgot_ended`](crate::Topic::forgot_ended).
         forgot: bool,
     },
+    /// Changes [`Image::awaits_replicas`](crate::Image::awaits_replicas).
+    AwaitReplicas {
+        /// The new value.
+        awaits: bool,
+    },
     /// Notes the shared settings that the settings file of a node has.
     DeclareSettings {
         /// The id of the node.
@@ -185,6 +190,7 @@ impl Command {
     pub(super) fn level(&self) -> Level {
         match self {
             Self::RaiseLevel { level, .. } => *level,
+            Self::AwaitReplicas { .. } => Level(5),
             Self::PlaceKeys { .. } | Self::CreatePartitions { seal: Some(_), .. } => {
                 KEY_PLACEMENT_LEVEL
             }
@@ -263,6 +269,7 @@ impl fmt::Display for Command {
             Self::ReplayJob(command) => write!(f, "replay job: {command}"),
             Self::BridgeJob(command) => write!(f, "forward job: {command}"),
             Self::KeepEndedRule { .. } => f.write_str("keep the rule for ended schedules"),
+            Self::AwaitReplicas { awaits } => write!(f, "let topics await replicas: {awaits}"),
             Self::SavePullState { key, .. } => write!(f, "save the pull state {key}"),
             Self::Backup(_) => f.write_str("change the state of backups"),
             Self::Access(command) => command.fmt(f),

@@ -88,6 +88,9 @@ pub struct Image {
     /// The settings that all nodes use. Empty on a node that runs alone.
     #[serde(default, skip_serializing_if = "SharedSettings::is_empty")]
     pub shared_settings: Arc<SharedSettings>,
+    /// Whether the cluster has grown from a single node, and its topics get their replicas when it first has three nodes.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub awaits_replicas: bool,
     /// The names of `topics` by id. Derived, not stored.
     #[serde(skip)]
     names: BTreeMap<TopicId, String>,
@@ -364,6 +367,10 @@ impl Image {
             Command::Backup(command) => self.backup.apply(command),
             Command::Access(command) => command.apply(Arc::make_mut(&mut self.access)),
             Command::RaiseLevel { level, settings } => self.raise_level(level, settings),
+            Command::AwaitReplicas { awaits } => {
+                self.awaits_replicas = awaits;
+                Outcome::Done
+            }
             Command::KeepEndedRule { forgot } => self.keep_ended_rule(forgot),
             Command::DeclareSettings { node, settings } => self.declare_settings(node, settings),
         }

@@ -1,7 +1,7 @@
 //! Raises the level of the cluster: when it is formed, when it is migrated from an old release, and when an operator finishes an upgrade.
 
 use common::units::NodeId;
-use metadata::Image;
+use metadata::{Command, Image};
 use peers::level::Level;
 use settings::SettingValues;
 use tokio::time::Instant;
@@ -15,7 +15,7 @@ use crate::{
 
 impl Controller {
     /// Gives a cluster that this node has just formed this node's settings, and a level: that of this node if it has run alone, else that of the earliest
-    /// release among its seeds.
+    /// release among its seeds. The topics of a node that has run alone get their replicas later.
     ///
     /// No node is admitted before the founder has registered, and the founder calls this before each registration. So a kill cannot skip the step, and no
     /// node opens a partition before the metadata has the founder's settings.
@@ -33,8 +33,18 @@ impl Controller {
         } else {
             self.identity.levels.of_all_releases().max(format)
         };
-        if is_alone && !image.has_members() && image.level < level {
+        if !is_alone || image.has_members() {
+            return Ok(());
+        }
+        if image.level < level {
             self.raise_level(level, settings).await?;
+        }
+        if has_data && !image.awaits_replicas {
+            let noted = self
+                .metadata
+                .propose(Command::AwaitReplicas { awaits: true })
+                .await;
+            noted.map_err(|error| error.to_string())?;
         }
         Ok(())
     }

@@ -63,6 +63,12 @@ pub trait Clock: Send + Sync + Debug + 'static {
         self.bounds().expiry_time()
     }
 
+    /// Returns the part of an age by [`Self::wall`] that must not count for expiry; `i64::MAX` while nothing may expire.
+    fn doubted_ms(&self) -> i64 {
+        let now = self.wall();
+        (self.expiry_time()).map_or(i64::MAX, |time| (now.0 - time.0).max(0))
+    }
+
     /// Returns how far [`Self::earliest`] is behind the clock of the machine, which ends sleeps of the kernel.
     fn behind_machine_ms(&self) -> i64 {
         0

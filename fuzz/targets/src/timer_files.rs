@@ -54,6 +54,7 @@ fn options(disk: &CrashDisk) -> StoreOptions {
     let mut options = StoreOptions::new("/data/timers".into(), Arc::new(disk.clone()));
     (options.memtable_max, options.ahead_max) = (24, 8);
     options.small_runs_max = 2;
+    options.moved_max = 4;
     options
 }
 

@@ -51,7 +51,9 @@ impl TimerStore {
     /// goes.
     pub fn capture(&mut self, now: TimestampMs, marks: Marks) -> Result<Checkpoint, StoreError> {
         self.flush(now)?;
-        let live: HashSet<FileName> = self.runs.iter().map(|run| run.info.file).collect();
+        let runs = self.runs.iter().chain(&self.moved.runs);
+        let runs: Vec<_> = runs.map(|run| run.info.clone()).collect();
+        let live: HashSet<FileName> = runs.iter().map(|run| run.file).collect();
         let obsolete = &mut self.obsolete;
         self.files.retain(|_, file| {
             let lives = live.contains(&file.name);
@@ -70,8 +72,13 @@ impl TimerStore {
             pending: self.pending,
             pending_bytes: self.pending_bytes,
             bookkeeping: self.bookkeeping,
-            moved: self.moved.iter().map(|(id, due)| (*id, *due)).collect(),
-            runs: self.runs.iter().map(|run| run.info.clone()).collect(),
+            moved: self
+                .moved
+                .newest
+                .iter()
+                .map(|(id, due)| (*id, *due))
+                .collect(),
+            runs,
         };
         self.changes = 0;
         Ok(Checkpoint {

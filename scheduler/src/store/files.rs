@@ -10,8 +10,10 @@ use storage::disk::{DiskFile, OpenMode};
 
 use super::{
     StoreOptions, TimerStore,
+    run::{self, Known, Run},
     span::{FileName, RUNS_SUFFIX, Span},
 };
+use crate::timer_key::TimerKey;
 
 /// The file with the runs of a span.
 #[derive(Debug)]
@@ -20,6 +22,18 @@ pub(super) struct SpanFile {
     pub(super) file: Arc<dyn DiskFile>,
     pub(super) len: u64,
     pub(super) unsynced: bool,
+}
+
+impl SpanFile {
+    /// Writes a run at the end of the file. Returns `None` if there are no entries.
+    pub(super) fn append(&mut self, entries: &[(TimerKey, Known)]) -> io::Result<Option<Run>> {
+        let run = run::write(&self.file, self.len, self.name, entries)?;
+        if let Some(run) = &run {
+            self.len = run.info.end();
+            self.unsynced = true;
+        }
+        Ok(run)
+    }
 }
 
 impl TimerStore {

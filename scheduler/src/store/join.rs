@@ -8,12 +8,7 @@
 
 use std::collections::{BTreeMap, HashSet};
 
-use super::{
-    StoreError, StoreOptions, TimerStore,
-    merge::Merge,
-    run::{self, Run},
-    span::Span,
-};
+use super::{StoreError, StoreOptions, TimerStore, merge::Merge, run::Run, span::Span};
 
 /// The largest small run, in blocks. It has about four thousand timers.
 const SMALL_BLOCKS: u32 = 32;
@@ -63,11 +58,8 @@ impl TimerStore {
         }
         let mut joined = None;
         if let Some(span) = sources.first().map(|run| run.info.file.span) {
-            let file = self.file(span)?;
-            joined = run::write(&file.file, file.len, file.name, &entries)?;
+            joined = self.file(span)?.append(&entries)?;
             if let Some(run) = &mut joined {
-                file.len = run.info.end();
-                file.unsynced = true;
                 // `join_runs` counts the HOLDs of all timers, also of those that were relocated later. The source runs
                 // may know a better lower limit.
                 let known = sources.iter().filter_map(|run| run.info.oldest_hold).min();

@@ -2,10 +2,10 @@
 //! a whole.
 //!
 //! ```text
-//! magic "CTMR" | version u32 (2, or 3 with bookkeeping timers; files of version 1 have no sizes, and the timers are built again)
+//! magic "CTMR" | version u32 (2; 3 with bookkeeping timers; 4 with runs of moved records; files of version 1 have no sizes, and the timers are built again)
 //! replay_from i64: holds below this offset are in the runs | settled_to i64: fires and cancels below it are | pending u64 | pending bytes u64
-//! only in version 3: how many of the pending are bookkeeping timers u64 | their bytes u64
-//! moved (rescheduled records): count u32, each id i64 | due i64
+//! from version 3 on: how many of the pending are bookkeeping timers u64 | their bytes u64
+//! moved records that no run has yet: count u32, each id i64 | due i64
 //! runs: count u32, each bucket start i64 | width i64 | file number u64 | position u64 | blocks u32 | min 16 | max 16 | ids i64, i64
 //!       | oldest hold i64 (-1) | floor 16 (zero: none)
 //! CRC32C of all before, u32
@@ -26,6 +26,7 @@ pub(super) const MANIFEST: &str = "manifest";
 const MAGIC: &[u8; 4] = b"CTMR";
 const VERSION: u32 = 2;
 const VERSION_WITH_BOOKKEEPING: u32 = 3;
+const VERSION_WITH_MOVED_RUNS: u32 = 4;
 const RUN_LEN: usize = 8 + 8 + 8 + 8 + 4 + 16 + 16 + 16 + 8 + 16;
 
 /// A larger number is a sign of damage: no log has so many held records.
@@ -55,17 +56,19 @@ impl Manifest {
     pub(super) fn encode(&self) -> Vec<u8> {
         let mut out = Vec::with_capacity(64 + self.runs.len() * RUN_LEN + self.moved.len() * 16);
         out.put_slice(MAGIC);
-        let has_ended = self.bookkeeping.0 > 0;
-        out.put_u32(if has_ended {
+        let version = if self.runs.iter().any(|run| run.file.span.is_of_moved()) {
+            VERSION_WITH_MOVED_RUNS
+        } else if self.bookkeeping.0 > 0 {
             VERSION_WITH_BOOKKEEPING
         } else {
             VERSION
-        });
+        };
+        out.put_u32(version);
         out.put_i64(self.marks.replay_from.0);
         out.put_i64(self.marks.settled_to.0);
         out.put_u64(self.pending);
         out.put_u64(self.pending_bytes);
-        if has_ended {
+        if version >= VERSION_WITH_BOOKKEEPING {
             out.put_u64(self.bookkeeping.0);
             out.put_u64(self.bookkeeping.1);
         }
@@ -111,7 +114,9 @@ impl Manifest {
         let pending_bytes = b.get_u64();
         let bookkeeping = match version {
             VERSION => (0, 0),
-            VERSION_WITH_BOOKKEEPING if b.remaining() >= 20 => (b.get_u64(), b.get_u64()),
+            VERSION_WITH_BOOKKEEPING | VERSION_WITH_MOVED_RUNS if b.remaining() >= 20 => {
+                (b.get_u64(), b.get_u64())
+            }
             _ => return None,
         };
         if pending

@@ -4,10 +4,7 @@
 use common::units::TimestampMs;
 
 use super::{
-    HoldPlace, StoreError, TimerStore,
-    run::{self, Known},
-    run_places::next_generation,
-    span::Span,
+    HoldPlace, StoreError, TimerStore, run::Known, run_places::next_generation, span::Span,
 };
 use crate::timer_key::TimerKey;
 
@@ -25,6 +22,7 @@ impl TimerStore {
     /// Writes the memtable as runs. Timers that were removed by `pop_due` count as fired: they must be in the log, or
     /// inserted again.
     pub fn flush(&mut self, now: TimestampMs) -> Result<(), StoreError> {
+        self.flush_moved()?;
         let done = self.done;
         // Forgets removed keys that no run can have any more.
         self.removed.retain(|key| Some(*key) > done);
@@ -39,12 +37,7 @@ impl TimerStore {
             let Some(first) = of_span.first() else {
                 continue;
             };
-            let file = self.file(span(first))?;
-            if let Some(run) = run::write(&file.file, file.len, file.name, of_span)? {
-                file.len = run.info.end();
-                file.unsynced = true;
-                written.push(run);
-            }
+            written.extend(self.file(span(first))?.append(of_span)?);
         }
         // The list of runs changes only after all of them are written, so that a failed flush can be repeated.
         for run in &mut self.runs {

@@ -17,6 +17,7 @@ mod join;
 mod manifest;
 mod memtable;
 mod merge;
+mod moved;
 mod open;
 mod options;
 mod run;
@@ -25,11 +26,11 @@ mod snapshot;
 mod span;
 
 use std::{
-    collections::{BTreeMap, BTreeSet, HashMap, HashSet, VecDeque},
+    collections::{BTreeMap, BTreeSet, HashSet, VecDeque},
     io,
 };
 
-use common::units::{DueTime, Offset, ScheduleId};
+use common::units::{DueTime, Offset};
 use thiserror::Error;
 
 pub use self::{
@@ -43,6 +44,7 @@ pub use self::{
 use self::{
     files::SpanFile,
     merge::Merge,
+    moved::MovedTimes,
     run::Run,
     snapshot::View,
     span::{FileName, Span},
@@ -56,7 +58,7 @@ pub struct HoldPlace {
     pub hold: Offset,
     /// The index of the record in that frame.
     pub index: u32,
-    /// Whether the record was rescheduled: its due time differs from the one in the HOLD frame.
+    /// Whether the record was rescheduled or copied forward, so that the frame at its id does not have its due time.
     pub moved: bool,
     /// The size of the record in the HOLD frame.
     pub bytes: u32,
@@ -107,8 +109,7 @@ pub struct TimerStore {
     /// The next timers of the runs behind `done`, read ahead.
     ahead: VecDeque<(TimerKey, HoldPlace)>,
     merge: Option<Merge>,
-    /// The due times of rescheduled records.
-    moved: HashMap<ScheduleId, DueTime>,
+    moved: MovedTimes,
     pending: u64,
     pending_bytes: u64,
     /// The number and the size of those timers that are [bookkeeping](crate::BOOKKEEPING).
@@ -122,7 +123,7 @@ impl TimerStore {
         self.changes += 1;
         self.pending += 1;
         if entry.place.moved {
-            self.moved.insert(entry.key.id, entry.key.due);
+            self.moved.newest.insert(entry.key.id, entry.key.due);
         }
         // Otherwise an older timer that was read ahead would be returned after the one in memory.
         self.remove_from_ahead(entry.key);
@@ -154,7 +155,7 @@ impl TimerStore {
         self.changes += 1;
         self.sort_new_timers();
         self.count_removed(key, place);
-        self.moved.remove(&key.id);
+        self.moved.newest.remove(&key.id);
         self.remove_from_ahead(key);
         let was_in_memory = self.memtable.remove(&key).is_some();
         if !was_in_memory
@@ -196,16 +197,6 @@ impl TimerStore {
         }
         self.pending = self.pending.saturating_sub(1);
         self.pending_bytes = self.pending_bytes.saturating_sub(u64::from(place.bytes));
-    }
-
-    /// Returns the due time of a rescheduled record, or `None` if it was not rescheduled.
-    pub fn moved_to(&self, id: ScheduleId) -> Option<DueTime> {
-        self.moved.get(&id).copied()
-    }
-
-    /// Returns the number of rescheduled records.
-    pub fn moved_len(&self) -> usize {
-        self.moved.len()
     }
 
     /// Returns the timers from `from` on that are due before `to`, in firing order, at most `max`. They stay in the
@@ -255,8 +246,13 @@ impl TimerStore {
 
     /// Changes the place of a held record that was copied forward.
     pub fn relocate(&mut self, entry: TimerEntry, to: HoldPlace) {
+        let id = entry.key.id;
+        let has_written_time = entry.place.moved && !self.moved.newest.contains_key(&id);
         self.remove(entry);
         self.insert(TimerEntry { place: to, ..entry });
+        if has_written_time {
+            self.moved.newest.remove(&id);
+        }
     }
 
     /// Raises the oldest known HOLD of the runs to `below`, after a full scan of `seen` found none below it.

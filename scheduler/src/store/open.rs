@@ -1,7 +1,7 @@
 //! Creates an empty timer store, or opens one from its last checkpoint.
 
 use std::{
-    collections::{BTreeMap, BTreeSet, HashMap, HashSet, VecDeque},
+    collections::{BTreeMap, BTreeSet, HashSet, VecDeque},
     sync::Arc,
 };
 
@@ -12,6 +12,7 @@ use super::{
     StoreError, StoreOptions, TimerStore,
     files::{SpanFile, remove_runs},
     manifest::{MANIFEST, Manifest, Marks},
+    moved::MovedTimes,
     run::Run,
     run_places::next_generation,
     span::FileName,
@@ -68,7 +69,7 @@ impl TimerStore {
         store.pending = manifest.pending;
         store.pending_bytes = manifest.pending_bytes;
         store.bookkeeping = manifest.bookkeeping;
-        store.moved = manifest.moved.into_iter().collect();
+        store.moved.newest = manifest.moved.into_iter().collect();
         for info in manifest.runs {
             let FileName { span, number } = info.file;
             let path = info.file.path(&store.options.dir);
@@ -93,8 +94,12 @@ impl TimerStore {
             }
             if let Some(span) = store.files.get_mut(&span) {
                 span.len = span.len.max(info.end());
-                let file = Arc::clone(&span.file);
-                store.runs.push(Run::new(info, file));
+                let runs = if info.file.span.is_of_moved() {
+                    &mut store.moved.runs
+                } else {
+                    &mut store.runs
+                };
+                runs.push(Run::new(info, Arc::clone(&span.file)));
             }
         }
         for span in store.files.values() {
@@ -124,7 +129,7 @@ impl TimerStore {
             done: None,
             ahead: VecDeque::new(),
             merge: None,
-            moved: HashMap::new(),
+            moved: MovedTimes::default(),
             pending: 0,
             pending_bytes: 0,
             bookkeeping: (0, 0),

@@ -7,8 +7,9 @@
 //!   count u16 | zero u16
 //!   entries, 32 bytes each, the rest zero:
 //!     key 16: due time i64, schedule id i64, each with its sign bit inverted, so that bytes sort in firing order
-//!       | offset of the HOLD i64 | index in the HOLD u32 (bit 31: rescheduled; all ones: removed) | bytes of the record u32
+//!       | offset of the HOLD i64 | index in the HOLD u32 (bit 31: moved; all ones: removed) | bytes of the record u32
 //! ```
+//! In a run of moved records (`-0h-` in the name), each key has the due time 0, and the real one stands for the offset of the HOLD.
 
 use std::{
     collections::VecDeque,

@@ -38,6 +38,18 @@ impl Span {
             width,
         }
     }
+
+    /// Returns the span of a run with the due times of moved records. It has no width, and begins at the `latest` of them.
+    pub(super) fn of_moved(latest: DueTime) -> Self {
+        Self {
+            start: latest.0,
+            width: 0,
+        }
+    }
+
+    pub(super) fn is_of_moved(self) -> bool {
+        self.width == 0
+    }
 }
 
 /// The suffix of files with runs.

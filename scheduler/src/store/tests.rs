@@ -7,7 +7,7 @@ use std::{
     sync::Arc,
 };
 
-use common::units::TimestampMs;
+use common::units::{ScheduleId, TimestampMs};
 use proptest::prelude::*;
 use storage::disk::{Disk, crash::CrashDisk};
 
@@ -23,6 +23,7 @@ fn options(disk: &CrashDisk) -> StoreOptions {
         dir: PathBuf::from("/data/timers"),
         disk: Arc::new(disk.clone()),
         memtable_max: 8,
+        moved_max: 4,
         ahead_max: 3,
         small_runs_max: 3,
     }
@@ -146,7 +147,7 @@ fn a_hold_that_is_copied_forward_counts_once() {
         store.relocate(old, to);
         let copied = TimerEntry { place: to, ..old };
         assert_eq!((store.len(), store.bytes()), (2, 5 + 40 % 11));
-        assert_eq!(store.moved_to(ScheduleId(1)), Some(old.key.due));
+        assert_eq!(store.moved_to(ScheduleId(1)).unwrap(), Some(old.key.due));
         assert_eq!(store.get(old.key).unwrap(), Some(to));
         let seen = store.snapshot();
         store.none_below(&seen, Offset(20));
@@ -157,8 +158,43 @@ fn a_hold_that_is_copied_forward_counts_once() {
         let due = store.pop_due(TimestampMs(NOW + 10), 9).unwrap();
         assert_eq!(due, [copied, entry(10, 40)]);
         assert_eq!((store.len(), store.bytes()), (0, 0));
-        assert_eq!(store.moved_to(ScheduleId(1)), None);
+        assert_eq!(store.moved_to(ScheduleId(1)).unwrap(), None);
     }
+}
+
+#[test]
+fn the_due_times_of_moved_records_leave_the_memory_and_their_files_do_not_pile_up() {
+    let disk = CrashDisk::new();
+    let moved = |due, id| {
+        let mut entry = entry(due + id * 7 % 200, id);
+        entry.place.moved = true;
+        entry
+    };
+    let mut store = store(&disk);
+    for round in 0..10 {
+        for id in 0..200 {
+            if round > 0 {
+                store.remove(moved(round - 1, id));
+            }
+            store.insert(moved(round, id));
+            if store.is_full() {
+                store.flush(TimestampMs(NOW)).unwrap();
+            }
+            assert!(store.moved.newest.len() <= 12 && store.moved.runs.len() <= 101);
+        }
+        let checkpoint = store.capture(TimestampMs(NOW), Marks::default()).unwrap();
+        checkpoint.write().unwrap();
+        (store, _) = (TimerStore::open(options(&disk), Offset(0)).unwrap()).unwrap();
+        for id in 0..200 {
+            let due = store.moved_to(ScheduleId(id)).unwrap();
+            assert_eq!(due, Some(moved(round, id).key.due));
+        }
+    }
+    store.pop_due(TimestampMs(NOW + 1_000), 200).unwrap();
+    let checkpoint = store.capture(TimestampMs(NOW), Marks::default()).unwrap();
+    checkpoint.write().unwrap();
+    let files = disk.list(Path::new("/data/timers")).unwrap();
+    assert!(files.iter().all(|(name, _)| !name.contains("-0h-")));
 }
 
 /// Checks that timers which are read ahead do not hide earlier ones that are inserted later.

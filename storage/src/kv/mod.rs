@@ -347,6 +347,17 @@ impl Kv {
         Ok(found)
     }
 
+    /// Merges all files, so that deleted entries leave the disk. Blocks on the disk.
+    pub fn compact(&self) {
+        self.db.compact_range(None::<&[u8]>, None::<&[u8]>);
+    }
+
+    /// Returns the size of the files with entries.
+    pub fn bytes(&self) -> u64 {
+        let bytes = self.db.property_int_value(properties::TOTAL_SST_FILES_SIZE);
+        bytes.ok().flatten().unwrap_or(0)
+    }
+
     /// Estimates the number of keys.
     pub fn count(&self) -> u64 {
         let keys = self.db.property_int_value(properties::ESTIMATE_NUM_KEYS);

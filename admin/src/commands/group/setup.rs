@@ -40,7 +40,7 @@ const DELETE: i8 = 1;
 /// The options of `chronosctl group setup`.
 #[derive(Debug, Args)]
 pub struct SetupArgs {
-    /// The share group. A new one begins at the first record, reads committed records, backs off from 1s on, and gets the dead-letter topic dlq.GROUP
+    /// The share group. If you set anything, a new one begins at the first record, reads committed records, backs off from 1s on, and gets the dead-letter topic dlq.GROUP
     pub group: String,
     /// A topic whose records the group gets, even those from before its first fetch: from the first record on, unless --from says otherwise; may be given several times
     #[arg(short, long)]

@@ -126,10 +126,9 @@ impl StartArgs {
             stored.is_none() || has_same_topics || self.start.is_some(),
             "the progress of the job is for other topics; say with --start where to begin"
         );
-        // The start of a job applies only to its own topics.
-        let begun = if has_same_topics { old } else { &none };
+        // The start is not kept: the progress replaces it, and it would begin the inbox anew if the topic were deleted.
         let overdue = match self.overdue.as_deref() {
-            None => begun.overdue(),
+            None => pb::OverdueAction::Unspecified,
             Some("drop") => pb::OverdueAction::Drop,
             Some(_) => pb::OverdueAction::Deliver,
         };
@@ -164,7 +163,7 @@ impl StartArgs {
             inbox: self.inbox.clone(),
             topic,
             back: choice.flag("back", self.back, old.back)?,
-            start: self.start.or(begun.start),
+            start: self.start,
             overdue: overdue.into(),
             after_ms: (choice.value("after", self.after, after_ms, |ms| format!("{ms}ms"))?)
                 .unwrap_or(0),

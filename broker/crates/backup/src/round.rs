@@ -193,7 +193,7 @@ impl Cluster for Arc<Node> {
             now: self.registry.now(),
             known: image.backup.generation.clone(),
             full_interval_ms: backup.full_interval_ms,
-            retention_ms: (self.registry.expiry_time()).map_or(i64::MAX, |_| backup.retention_ms),
+            retention_ms: (backup.retention_ms).saturating_add(self.registry.doubted_ms()),
             bytes_per_second: backup.bytes_per_second,
         };
         Ok((facts, self.bucket().await?))

@@ -68,14 +68,15 @@ impl ClusterMember {
         &self.peers.identity().levels
     }
 
-    /// Chooses the level of a cluster that this node has just formed. `format` is that of its folder, and `settings` are its shared settings.
+    /// Chooses the level of a cluster that this node has just formed. `format` is that of its folder, `settings` are its shared settings, and `seeds` is the number of its seeds.
     pub async fn choose_first_level(
         &self,
         format: Level,
         settings: SettingValues,
+        seeds: usize,
     ) -> Result<(), String> {
         let controller = &self.state()?.controller;
-        controller.choose_first_level(format, settings).await
+        controller.choose_first_level(format, settings, seeds).await
     }
 
     /// Raises the level of the cluster, if this node is the controller. All nodes of `checked` have that level, and these shared `settings`.

@@ -46,7 +46,7 @@ pub async fn protectors_below(
         .unwrap_or_else(|_| [Protector::Unknown].into())
 }
 
-/// Returns the readers that need a record of a topic, as far as its leaders answer. The cluster must be upgraded.
+/// Returns the readers that need a record of a topic, as far as its leaders answer.
 pub async fn protectors(broker: &Broker, topic: &Topic) -> BTreeSet<Protector> {
     let call = |led| Call::Protectors(topic.id, led);
     let deadline = Instant::now() + READERS_TIMEOUT;
@@ -56,7 +56,7 @@ pub async fn protectors(broker: &Broker, topic: &Topic) -> BTreeSet<Protector> {
         .collect()
 }
 
-/// Returns the number of held records in a topic. Fails if a partition stays offline. The cluster must be upgraded.
+/// Returns the number of held records in a topic. Fails if a partition stays offline, or a node of release 0.4.0 leads it.
 pub async fn count_held(broker: &Broker, topic: TopicId) -> Result<u64, String> {
     let call = |version, partitions| Call::CountHeld {
         topic,

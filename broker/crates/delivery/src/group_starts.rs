@@ -61,10 +61,10 @@ impl From<ParkingGroup> for GroupStart {
 }
 
 impl DeliveryContext {
-    /// Returns the groups of the whole cluster, and whether all shards have responded. During an upgrade, the result has the protected groups.
+    /// Returns the groups of the whole cluster, and whether all shards have responded.
     pub(crate) async fn group_starts(&self, wanted: WantedGroups) -> (Vec<GroupStart>, bool) {
         let store = &self.store;
-        if store.metadata.image().is_upgraded() {
+        if matches!(wanted, WantedGroups::OfTopic(_)) || store.metadata.image().is_upgraded() {
             let (query, here) = (Query::Starts(wanted), self.group_starts_here(wanted));
             let (groups, is_complete) = store.of_all_shards(Kind::ShareQuery, &query, here).await;
             return (groups.into_iter().flatten().collect(), is_complete);
@@ -75,7 +75,7 @@ impl DeliveryContext {
         (groups.collect(), is_complete)
     }
 
-    /// Returns whether a group has read a topic. Fails if a shard that could have such a group does not respond.
+    /// Returns whether a group has read a topic. Fails if a shard that could have such a group does not respond, or is on a node of release 0.4.0.
     pub async fn has_reader(&self, topic: TopicId) -> Result<bool, Kafka> {
         let (groups, is_complete) = self.group_starts(WantedGroups::OfTopic(topic)).await;
         let has_reader = groups.iter().any(|group| group.key.topic == topic);

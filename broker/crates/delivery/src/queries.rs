@@ -33,7 +33,7 @@ pub(crate) enum Query {
     NextClaim(String),
     /// Claims a member of a group.
     Claim(String, String, Claim),
-    /// Asks for the progress of groups. Only an upgraded cluster uses it.
+    /// Asks for the progress of groups. A node of release 0.4.0 refuses it.
     Starts(WantedGroups),
 }
 

@@ -25,11 +25,7 @@ pub(super) async fn of_trim(
 /// Returns the work in a topic, besides its held records.
 pub(super) async fn of_topic(broker: &Broker, caller: &Caller, topic: &Topic) -> Vec<String> {
     let image = broker.metadata.image();
-    let protectors = if image.is_upgraded() {
-        waiting_work::protectors(broker, topic).await
-    } else {
-        [Protector::Unknown].into()
-    };
+    let protectors = waiting_work::protectors(broker, topic).await;
     let pulling = image
         .bridge_jobs
         .values()

@@ -105,7 +105,6 @@ pub(super) fn held_status(error: &HeldError) -> Status {
         }
         HeldError::NotRecurring => status(Code::FailedPrecondition, "NOT_RECURRING", message),
         HeldError::Rule(_) => status(Code::FailedPrecondition, "INVALID_RULE", message),
-        HeldError::TooManyMoved => status(Code::ResourceExhausted, "TOO_MANY_MOVED", message),
         HeldError::Limit(_) => status(Code::ResourceExhausted, "POLICY_VIOLATION", message),
         HeldError::Read(_) | HeldError::Frame(..) | HeldError::Store(_) | HeldError::Append(_) => {
             status(Code::Internal, "STORAGE", message)

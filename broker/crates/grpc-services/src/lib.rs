@@ -7,7 +7,7 @@
 //! | [`access`] | logins, and the permissions that each method needs |
 //! | [`call_memory`], [`field_limits`] | limits of all calls together, and of each field |
 //! | [`measured`], [`deadline`], [`throttle`] | for all calls: metrics, the client's deadline, and pauses while Kafka clients need the CPU |
-//! | [`topic`], [`discarded_work`], [`produce`], [`group`], [`kafka`] | topics and groups: they call the handlers of [`kafka_handlers`], so that both APIs have the same rules |
+//! | [`topic`], [`trim`], [`discarded_work`], [`produce`], [`group`], [`kafka`] | topics and groups: they call the handlers of [`kafka_handlers`], so that both APIs have the same rules |
 //! | [`self::delivery`], [`delivery_token`] | work queues |
 //! | [`schedule`] | held records |
 //! | [`replay`] | replay and replay jobs |
@@ -50,6 +50,7 @@ mod settings;
 mod starting;
 mod throttle;
 mod topic;
+mod trim;
 
 use std::{collections::HashSet, sync::Arc, time::Duration};
 

@@ -2,15 +2,14 @@
 
 use std::sync::Arc;
 
-use common::units::{Offset, PartitionKey, TopicId};
+use common::units::{PartitionKey, TopicId};
 use data_plane::{Broker, api::error_code::Kafka, auth::Caller};
 use diagnostics::health::why_no_leader;
 use kafka_compat::protocol::messages::{
-    CreatePartitionsRequest, CreateTopicsRequest, DeleteRecordsRequest, DeleteTopicsRequest,
-    ListOffsetsRequest, TopicName,
+    CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicsRequest, ListOffsetsRequest,
+    TopicName,
     create_partitions_request::CreatePartitionsTopic,
     create_topics_request::{CreatableTopic, CreatableTopicConfig},
-    delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic},
     delete_topics_request::DeleteTopicState,
     list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic},
 };
@@ -28,7 +27,7 @@ use super::{
     errors::{invalid, is_not_leader, status, topic_not_found},
     idempotency::RequestCache,
     kafka::{self, only, text},
-    lookup, pages, produce, settings,
+    lookup, pages, produce, settings, trim,
 };
 use crate::conversions::node_numbers;
 
@@ -36,8 +35,6 @@ use crate::conversions::node_numbers;
 const CREATE_TOPICS: i16 = 7;
 const DELETE_TOPICS: i16 = 6;
 const LIST_OFFSETS: i16 = 10;
-/// How long a deletion of records may wait for other replicas, in milliseconds.
-const DELETION_MAX_MS: i32 = 30_000;
 
 /// The service.
 #[derive(Clone, Debug)]
@@ -550,58 +547,7 @@ impl TopicService for Service {
         request: Request<pb::TruncatePartitionRequest>,
     ) -> Result<Response<pb::TruncatePartitionResponse>, Status> {
         let caller = caller_of(&request);
-        let request = request.into_inner();
-        // The error of the Kafka handler would not name the cause.
-        lookup::partitions_with_ends(&self.broker, &request.topic, &[request.partition])?;
-        let checked = kafka_handlers::delete_records::deletable(
-            &self.broker,
-            &request.topic,
-            request.partition,
-        );
-        let partition = checked.map_err(|error| kafka::error_status(error, None))?;
-        let offsets = partition.offsets();
-        let (before, end) = (offsets.log_start.0, offsets.visible_end.0);
-        let first = request.before_offset.unwrap_or(end);
-        if first < 0 {
-            return Err(invalid("before_offset", "must not be negative"));
-        }
-        if first > offsets.high_watermark.0 {
-            let why = format!(
-                "offset {first} is larger than the high watermark {}",
-                offsets.high_watermark.0
-            );
-            return Err(status(Code::OutOfRange, "OFFSET_OUT_OF_RANGE", why));
-        }
-        let discarded =
-            discarded_work::of_trim(&self.broker, &caller, Arc::clone(&partition), Offset(first));
-        let discarded_work = Box::pin(discarded).await;
-        if request.dry_run {
-            let log = Arc::clone(partition.log());
-            let start = move || log.start_without(Offset(first));
-            let start = super::run_blocking(start).await?;
-            return Ok(Response::new(pb::TruncatePartitionResponse {
-                previous_start_offset: before,
-                discarded_work,
-                log_start_offset: start.map_or(first.max(before), |start| start.0),
-            }));
-        }
-        let asked = DeleteRecordsPartition::default()
-            .with_partition_index(request.partition)
-            .with_offset(first);
-        let topic = DeleteRecordsTopic::default()
-            .with_name(TopicName(text(&request.topic)))
-            .with_partitions(vec![asked]);
-        let asked = DeleteRecordsRequest::default()
-            .with_topics(vec![topic])
-            .with_timeout_ms(DELETION_MAX_MS);
-        let answer =
-            kafka_handlers::delete_records::handle(&self.broker, &Caller::node(), asked).await;
-        let gone = only(only(answer.topics)?.partitions)?;
-        kafka::check(gone.error_code, None)?;
-        Ok(Response::new(pb::TruncatePartitionResponse {
-            previous_start_offset: before,
-            log_start_offset: gone.low_watermark,
-            discarded_work,
-        }))
+        let trimmed = trim::respond(&self.broker, &caller, request.into_inner()).await;
+        trimmed.map(Response::new)
     }
 }

@@ -12,7 +12,11 @@ use data_plane::{
 use kafka_compat::protocol::protocol::StrBytes;
 use metadata::{Command, Outcome, Topic, alter};
 use security::acl::{Operation, Resource};
-use settings::{Config, Kind, find_key, nearest, topic_config};
+use settings::{
+    Config, Kind, find_key, nearest,
+    share_groups::{DELETED, OFFSET_RESET},
+    topic_config,
+};
 
 use super::{
     authorized, auto_create::Refused, broker_logger, client_metrics_config, dead_letter_config,
@@ -340,6 +344,9 @@ async fn change(
     if is_group {
         dead_letter_config::check_and_set_owner(broker, caller, (name, &before), &mut changes)
             .await?;
+    }
+    if is_group && before.contains_key(DELETED) && changes.contains_key(OFFSET_RESET) {
+        changes.insert(DELETED.to_owned(), None);
     }
     if wants_defaults && work_queue::is_new(broker, name).await? {
         Box::pin(work_queue::add_defaults(

@@ -231,8 +231,7 @@ async fn check_allowed(
     if !broker.config.get().delete_topic_enable {
         return Err(refused(Kafka::TopicDeletionDisabled));
     }
-    let is_guarded =
-        !topic.internal && broker.for_tests.is_none() && broker.metadata.image().is_upgraded();
+    let is_guarded = !topic.internal && broker.for_tests.is_none();
     if is_guarded && held == HeldRecords::Keep {
         let count = deadline
             .halfway()

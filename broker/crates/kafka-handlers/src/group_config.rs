@@ -65,10 +65,9 @@ pub(super) fn describe(own: &BTreeMap<String, String>, config: &Config) -> Vec<C
 /// Checks the settings of a group.
 pub(super) fn check(own: &BTreeMap<String, String>, config: &Config) -> Result<(), Refused> {
     let invalid = |why: String| (Kafka::InvalidConfig, why);
-    for (name, value) in own
-        .iter()
-        .filter(|(name, _)| *name != delivery::DEAD_LETTER_OWNER)
-    {
+    for (name, value) in own.iter().filter(|(name, _)| {
+        ![delivery::DEAD_LETTER_OWNER, settings::share_groups::DELETED].contains(&name.as_str())
+    }) {
         check_value(name, value, config).map_err(invalid)?;
     }
     let number = |name: &str| {

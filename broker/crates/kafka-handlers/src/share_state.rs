@@ -9,9 +9,8 @@ use delivery::StateChange;
 use kafka_compat::protocol::protocol::StrBytes;
 use metadata::Command;
 use security::acl::{Operation, Resource};
-use settings::share_groups::{PAUSED, is_paused};
 
-use super::{authorized, group_id, internal_topics};
+use super::{authorized, group_id, internal_topics, work_queue};
 
 /// Changes the progress of a group without members, if the client may. Returns the topics whose progress was deleted.
 pub(super) async fn change(
@@ -40,14 +39,11 @@ pub(super) async fn delete_group(
     group: &str,
 ) -> Result<(), Refused> {
     change(broker, caller, group, StateChange::DeleteAll).await?;
-    if is_paused(broker.metadata.image().group_configs.get(group)) {
-        // The other settings stay, as in Kafka. The pause would keep all records from a new group of that name.
-        let resume = Command::AlterGroupConfig {
-            group: group.to_owned(),
-            changes: [(PAUSED.to_owned(), None)].into(),
-        };
-        let resumed = broker.change_metadata(resume).await;
-        resumed.map_err(|_| Kafka::CoordinatorNotAvailable)?;
+    let changes = work_queue::changes_at_deletion(&broker.metadata.image(), group);
+    if !changes.is_empty() {
+        let group = group.to_owned();
+        let changed = broker.change_metadata(Command::AlterGroupConfig { group, changes });
+        changed.await.map_err(|_| Kafka::CoordinatorNotAvailable)?;
     }
     broker.groups.remove_share_group(group).await
 }

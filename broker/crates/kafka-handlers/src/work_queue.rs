@@ -11,10 +11,11 @@ use data_plane::{
     auth::Caller,
 };
 use delivery::DEAD_LETTER_OWNER;
-use metadata::Command;
+use metadata::{Command, Image};
 use security::acl::{Operation, Resource};
 use settings::share_groups::{
-    DEAD_LETTER_ENABLE, DEAD_LETTER_PREFIX, DEAD_LETTER_TOPIC, OF_NEW_QUEUES,
+    DEAD_LETTER_ENABLE, DEAD_LETTER_PREFIX, DEAD_LETTER_TOPIC, DELETED, OF_NEW_QUEUES,
+    OFFSET_RESET, PAUSED, is_paused,
 };
 use tracing::warn;
 
@@ -35,6 +36,11 @@ fn has_settings(broker: &Broker, group: &str) -> bool {
     broker.metadata.image().group_configs.contains_key(group)
 }
 
+fn is_deleted(broker: &Broker, group: &str) -> bool {
+    let image = broker.metadata.image();
+    (image.group_configs.get(group)).is_some_and(|own| own.contains_key(DELETED))
+}
+
 /// Repeats a question to the shards of share groups until they answer.
 async fn ask_shards<F: Future<Output = Result<bool, Kafka>>>(
     ask: impl Fn() -> F,
@@ -45,21 +51,53 @@ async fn ask_shards<F: Future<Output = Result<bool, Kafka>>>(
             Ok(answer) => return Ok(answer),
             Err(_) if retry.pause().await => {}
             Err(code) => {
-                let why = "cannot find out whether the group is new, because a partition of __share_group_state does not answer; try again";
+                let why = "cannot find out whether the group is new, because a partition of __share_group_state does not answer; try again, or run chronosctl group setup with --from";
                 return Err((code, why.into()));
             }
         }
     }
 }
 
-/// Returns whether a group has neither settings nor progress.
-pub(super) async fn is_new(broker: &Broker, group: &str) -> Result<bool, Refused> {
-    Ok(!has_settings(broker, group)
-        && !ask_shards(|| broker.share_state().has_progress(group)).await?)
+async fn has_progress(broker: &Broker, group: &str) -> Result<bool, Refused> {
+    ask_shards(|| broker.share_state().has_progress(group)).await
 }
 
-/// Returns whether a subscription begins a new group. Fails if another group has read the topic: a renamed group would repeat all its jobs.
+/// Returns whether a group has neither settings nor progress.
+pub(super) async fn is_new(broker: &Broker, group: &str) -> Result<bool, Refused> {
+    Ok(!has_settings(broker, group) && !has_progress(broker, group).await?)
+}
+
+/// Returns the changes to the settings of a group that is deleted. The others stay, as in Kafka.
+pub(super) fn changes_at_deletion(image: &Image, group: &str) -> Changes {
+    let own = image.group_configs.get(group);
+    let start = own.and_then(|own| own.get(OFFSET_RESET));
+    let would_repeat = start.is_some_and(|start| !start.trim().eq_ignore_ascii_case("latest"));
+    let mut changes = Changes::new();
+    if is_paused(own) {
+        // The pause would keep all records from the next group of that name.
+        changes.insert(PAUSED.to_owned(), None);
+    }
+    if would_repeat && image.is_upgraded() {
+        changes.insert(DELETED.to_owned(), Some("true".to_owned()));
+    }
+    changes
+}
+
+/// Returns whether a subscription begins a new group. Fails if it would repeat finished jobs, as a renamed or a deleted group would.
 pub async fn begins_group(broker: &Broker, group: &str, topic: TopicId) -> Result<bool, Refused> {
+    let needs_start = |cause: &str| {
+        let group = group.escape_debug();
+        let why = format!(
+            "{cause}; say where it begins with chronosctl group setup {group} --from earliest, or --from latest"
+        );
+        Err((Kafka::PolicyViolation, why))
+    };
+    if is_deleted(broker, group) && !has_progress(broker, group).await? {
+        broker.catch_up().await;
+        if is_deleted(broker, group) {
+            return needs_start("the group was deleted, and would repeat its jobs");
+        }
+    }
     if !is_new(broker, group).await? {
         return Ok(false);
     }
@@ -70,11 +108,7 @@ pub async fn begins_group(broker: &Broker, group: &str, topic: TopicId) -> Resul
         return Ok(false);
     }
     if has_reader {
-        let why = format!(
-            "the group is new, and another share group has read the topic; say where it begins with chronosctl group setup {} --from earliest, or --from latest",
-            group.escape_debug()
-        );
-        return Err((Kafka::PolicyViolation, why));
+        return needs_start("the group is new, and another share group has read the topic");
     }
     Ok(true)
 }

@@ -18,8 +18,7 @@ use crate::{
 const DAY_MS: i64 = 86_400_000;
 /// An ended schedule is remembered this long after its end or its last upsert.
 const REMEMBERED_MS: i64 = 400 * DAY_MS;
-/// Only so many of a partition are remembered for longer than [`REMEMBERED_MS_MIN`]. Many more could not be copied forward, and would keep
-/// their segments.
+/// Only so many of a partition are remembered for longer than [`REMEMBERED_MS_MIN`]. Each of them is copied forward every month.
 const REMEMBERED_LONG_MAX: u64 = 100_000;
 const REMEMBERED_MS_MIN: i64 = 30 * DAY_MS;
 /// A partition keeps so many redirects, and two for each held record.

@@ -22,8 +22,6 @@ use crate::{
     held_log,
 };
 
-/// The most records of a partition that may be rescheduled: their due times are kept in memory, 48 bytes each.
-pub const MOVED_MAX: usize = 1_000_000;
 /// The most records that are changed under one lock of the held records, since producers wait for it.
 const RECORDS_PER_LOCK: usize = 1_000;
 /// How long a client waits for the commit of a change. A leader that is cut off does not learn that it was replaced.
@@ -101,7 +99,7 @@ impl Partition {
     ) -> Result<Outcome, HeldError> {
         let originals = self.blocking(move |partition| partition.held.originals(&[id]));
         let id = originals.await?.pop().unwrap_or(id);
-        if self.held.may_have_moved(id, request.request_id) {
+        if common::blocking::run_briefly(|| self.held.may_have_moved(id, request.request_id)) {
             let (change, request_id) = (request.change, request.request_id.to_vec());
             let moved = self.blocking(move |partition| {
                 let ids = BTreeSet::from([id]);
@@ -255,10 +253,6 @@ impl Partition {
             }
             result.outcomes.push(Some(Outcome::Done));
             found.push(entry);
-        }
-        let moves = matches!(request.change, Change::MoveTo(_));
-        if moves && held.timers.moved_len() + found.len() > MOVED_MAX {
-            return Err(HeldError::TooManyMoved);
         }
         if !found.is_empty() {
             let appended = self.append_cancel(&mut held, &found, request, canceller, now)?;

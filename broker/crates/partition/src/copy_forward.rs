@@ -1,4 +1,4 @@
-//! Empties old segments: the few held records in them are copied to the log's end, so that the segments can be deleted. See
+//! Empties old segments: the held records in them are copied to the log's end, so that the segments can be deleted. See
 //! `docs/adr/0009-copy-forward.md`.
 //!
 //! The timers and records are read while others may change them. Then the held records are locked. Records that were changed meanwhile are
@@ -20,7 +20,7 @@ use crate::{
     background::block_on::block_on,
     held::{
         CopyingForward, RecoveryError,
-        copy_forward::{self, Batch, CopyFrame, Survivors},
+        copy_forward::{self, Batch, CopyFrame},
         hold_cache::{HoldCache, HoldError},
     },
     reserve,
@@ -72,8 +72,8 @@ struct Copied {
 }
 
 impl Partition {
-    /// Removes the records that the topic's retention does not keep, up to those that are needed. If only a few held records keep old segments,
-    /// these records are copied forward first. Blocks on the disk.
+    /// Removes the records that the topic's retention does not keep, up to those that are needed. If held records keep segments that are worth emptying
+    /// or overdue, these records are copied forward first. Blocks on the disk.
     pub fn retain_or_copy_forward(
         &self,
         now: TimestampMs,
@@ -94,7 +94,12 @@ impl Partition {
         }
     }
 
-    /// Copies held records forward from segments that have few of them. Returns whether the segments can be deleted. Blocks on the disk.
+    /// Lets the next retention check empty the segments up to `end`, however many held records they have.
+    pub fn rewrite_below(&self, end: Offset) {
+        self.trimmed_to.fetch_max(end.0, Ordering::Relaxed);
+    }
+
+    /// Copies held records forward from old segments. Returns whether the segments can be deleted. Blocks on the disk.
     fn copy_forward(
         &self,
         pinned: &[Pinned],
@@ -102,7 +107,7 @@ impl Partition {
         read_space: ReadSpace<'_>,
     ) -> Result<bool, CopyError> {
         let disk = read_space();
-        let Some(below) = self.worth_emptying(pinned, now, disk)? else {
+        let Some(below) = self.end_to_empty(pinned, now, disk)? else {
             return Ok(false);
         };
         let snapshot = {
@@ -131,8 +136,8 @@ impl Partition {
         Ok(unread == 0)
     }
 
-    /// Returns the end of the segments that are worth emptying.
-    fn worth_emptying(
+    /// Returns the end of the segments that are worth emptying, or overdue.
+    fn end_to_empty(
         &self,
         pinned: &[Pinned],
         now: TimestampMs,
@@ -147,37 +152,37 @@ impl Partition {
         };
         let bytes_max = disk.map_or(u64::MAX, reserve::bytes_for_copies);
         let size = self.held.stored_size();
-        if size.records <= copy_forward::MOVED_MAX
-            && size.with_entries() <= bytes_max
-            && copy_forward::is_little(size.with_entries(), pinned)
+        let trimmed_to = Offset(self.trimmed_to.load(Ordering::Relaxed));
+        let overdue = copy_forward::overdue(pinned, trimmed_to, now);
+        if size.with_entries() <= bytes_max
+            && (overdue == pinned.len() || copy_forward::is_little(size.with_entries(), pinned))
         {
             return Ok(Some(all));
         }
         // Only this search finds segments whose records were all delivered while others of their run of timers are still held.
         let is_scarce = disk.is_some_and(|disk| !disk.keeps(1, 0));
-        if !is_scarce && now.0 < self.copy_again_at.load(Ordering::Relaxed) {
+        if overdue == 0 && !is_scarce && now.0 < self.copy_again_at.load(Ordering::Relaxed) {
             return Ok(None);
         }
         let snapshot = self.held.lock().timers.snapshot();
-        let mut survivors = vec![Survivors::default(); pinned.len()];
-        let mut moved = 0;
+        let mut held_bytes = vec![0; pinned.len()];
         snapshot.for_each(TimerKey::FIRST, END, &mut |entry| {
             let at = pinned.partition_point(|segment| segment.end <= entry.place.hold);
-            moved += u64::from(entry.place.moved);
-            if let Some(survivors) = survivors.get_mut(at) {
-                survivors.bytes += copy_forward::size(entry.place);
-                survivors.unmoved += u64::from(!entry.place.moved);
+            if let Some(bytes) = held_bytes.get_mut(at) {
+                *bytes += copy_forward::size(entry.place);
             }
             true
         })?;
-        let room = copy_forward::MOVED_MAX.saturating_sub(moved);
-        let wanted = copy_forward::worth_emptying(pinned, &survivors, room);
-        let mut bytes = 0;
-        survivors.retain(|segment| {
-            bytes += segment.bytes;
-            bytes <= bytes_max
+        let to_empty = |held_bytes: &[u64]| {
+            copy_forward::worth_emptying(pinned, held_bytes).max(overdue.min(held_bytes.len()))
+        };
+        let wanted = to_empty(&held_bytes);
+        let mut sum = 0;
+        held_bytes.retain(|bytes| {
+            sum += bytes;
+            sum <= bytes_max
         });
-        let count = copy_forward::worth_emptying(pinned, &survivors, room);
+        let count = to_empty(&held_bytes);
         if count == 0 && wanted > 0 {
             tracing::warn!(topic = %self.topic, partition = self.key.index,
                 "held records keep old segments, and the disk lacks the space to copy them forward; free some space, or cancel them");

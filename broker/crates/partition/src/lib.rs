@@ -54,7 +54,6 @@ pub mod undo;
 mod workers;
 
 pub use self::by_time::{SearchError, TimedOffset};
-pub use change::MOVED_MAX;
 pub use change_by_key::KeyChange;
 pub use confirmations::Confirmation;
 pub use held::batch_changes::COMMANDS_MAX;

@@ -59,6 +59,8 @@ pub struct Partition {
     held_back: RwLock<HeldBack>,
     /// Held records are not copied forward before this time, in milliseconds.
     pub(super) copy_again_at: AtomicI64,
+    /// The offset up to which an operator has trimmed the log while this node leads it.
+    pub(super) trimmed_to: AtomicI64,
     pub(super) dedup: Dedup,
     pub(super) header_faults: HeaderFaults,
     earlier_keys: EarlierKeys,
@@ -89,6 +91,7 @@ impl Partition {
             protections: RwLock::default(),
             held_back: RwLock::default(),
             copy_again_at: AtomicI64::new(0),
+            trimmed_to: AtomicI64::new(0),
             header_faults: HeaderFaults::default(),
             earlier_keys: EarlierKeys::default(),
             inbox_wait: InboxWait::default(),

@@ -112,6 +112,7 @@ pub fn small_timers(dir: &str, disk: &CrashDisk) -> StoreOptions {
     let mut options = StoreOptions::new(dir.into(), Arc::new(disk.clone()));
     (options.memtable_max, options.ahead_max) = (64, 16);
     options.small_runs_max = 3;
+    options.moved_max = 2;
     options
 }
 

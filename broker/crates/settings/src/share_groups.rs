@@ -7,7 +7,8 @@ use jiff::{Span, SpanRelativeTo};
 
 use crate::{ConfigError, Key, Kind, Loaded, keys::dynamic, kind::list_items, limited::Limited};
 
-const OFFSET_RESET: &str = "share.auto.offset.reset";
+/// The group's setting that says where it begins.
+pub const OFFSET_RESET: &str = "share.auto.offset.reset";
 const ISOLATION: &str = "share.isolation.level";
 const RENEW: &str = "share.renew.acknowledge.enable";
 const BACKOFF: &str = "chronos.share.retry.backoff.ms";
@@ -18,6 +19,8 @@ const RETRY_ON: &str = "chronos.share.retry.on";
 const PARKED_MAX: &str = "chronos.share.parked.max";
 const KEY_CONCURRENCY: &str = "chronos.share.key.concurrency";
 const FETCH_MAX: &str = "chronos.share.fetch.max.records";
+/// Marks the settings of a deleted group until a client sets [`OFFSET_RESET`] again. Clients do not see the mark.
+pub const DELETED: &str = "chronos.share.deleted";
 /// The group's setting that pauses it.
 pub const PAUSED: &str = "chronos.share.paused";
 const COPY_RECORD: &str = "errors.deadletterqueue.copy.record.enable";

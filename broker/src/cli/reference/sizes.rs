@@ -80,7 +80,6 @@ fn constants() -> Vec<Value> {
         count(kafka_handlers::PROPOSALS_MAX),
         bytes(kafka_handlers::SETTINGS_BYTES_MAX),
         count(partition::COMMANDS_MAX),
-        count(partition::MOVED_MAX),
         count(partition::message_ids::IDS_IN_MEMORY_MAX),
         count(partition::message_ids::OPEN_IDS_MAX),
         count(partition::undo::CANCELS_MAX),

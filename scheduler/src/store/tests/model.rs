@@ -164,7 +164,6 @@ proptest! {
                         let place = HoldPlace { moved: true, ..place };
                         let to = TimerEntry { key: key(due, from.id.0), place };
                         world.log(Logged::Moved(from, to));
-                        prop_assert_eq!(world.store.moved_to(from.id), Some(to.key.due));
                     }
                 }
                 Step::Tick(now, max) => {
@@ -219,6 +218,9 @@ proptest! {
             let pending = world.pending();
             prop_assert_eq!(world.store.scan(key(i64::MIN / 2, 0), DueTime(i64::MAX), usize::MAX).unwrap(), &pending[..]);
             prop_assert_eq!(world.store.len(), pending.len());
+            for entry in &pending {
+                prop_assert_eq!(world.store.moved_to(entry.key.id).unwrap(), entry.place.moved.then_some(entry.key.due));
+            }
             // Runs are summarized at different moments of their lives.
             if id % 3 != 0 {
                 let edges: Vec<_> = pending.iter().step_by(7).skip(1).map(|e| e.key.due).collect();

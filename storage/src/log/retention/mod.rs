@@ -72,6 +72,8 @@ pub struct Pinned {
     pub end: Offset,
     /// Its size.
     pub bytes: u64,
+    /// The time at which the next segment was created.
+    pub closed_ms: i64,
 }
 
 /// The segments that a retention pass removes.
@@ -185,6 +187,7 @@ impl Log {
                 .map(|(segment, end)| Pinned {
                     end: *end,
                     bytes: size(segment),
+                    closed_ms: self.created_ms(*end).unwrap_or(now_ms),
                 })
                 .collect(),
             needed,
@@ -201,6 +204,13 @@ impl Log {
         self.move_start(start, deleted_to);
         self.remove(removed, rules.file_delete_delay_ms, now_ms)?;
         Ok(retained)
+    }
+
+    /// Returns the time at which the segment that begins at an offset was created.
+    fn created_ms(&self, first_offset: Offset) -> Option<i64> {
+        let segments = self.segments.read();
+        let at = segments.binary_search_by_key(&first_offset, |segment| segment.first_offset);
+        Some(segments.get(at.ok()?)?.created_ms)
     }
 
     /// Returns whether the log has had a held record, even if that is removed by now.
@@ -278,6 +288,12 @@ impl Log {
         let is_committed = facts.iter().take_while(|f| f.end <= committed).count();
         count = count.min(is_committed);
         if count == 0 {
+            // A segment without visible records has no age until it is closed, and no further append may come.
+            let is_ageless = facts.last().is_some_and(|f| f.youngest_ms == i64::MAX);
+            let is_old = writer.is_segment_old(now_ms, &self.config.read());
+            if rules.retention_ms.is_some() && is_ageless && is_old {
+                self.roll(&mut writer, now_ms).map_err(io::Error::other)?;
+            }
             return Ok(expired);
         }
         if count == segments.len() {

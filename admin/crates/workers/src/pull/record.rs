@@ -205,7 +205,9 @@ impl Rules {
         self.add_default_delay(&mut record);
         if let Some((key, schedule_key)) = record.key.zip(self.key_of_job(&record)) {
             record.set(SCHEDULE_KEY, schedule_key);
-            if record.value.is_none() && !self.stores_tombstones {
+            if record.value.is_none() && self.stores_tombstones {
+                self.remove_times(&mut record);
+            } else if record.value.is_none() {
                 make_cancel(&mut record);
             } else if self.has_scheduler_headers {
                 self.add_scheduler_headers(&mut record, key);
@@ -250,6 +252,22 @@ impl Rules {
             record.headers.push(source);
         }
         Ok(Some(record))
+    }
+
+    /// Removes the headers that would hold a tombstone. Its producer may have copied them from the record that it cancels.
+    fn remove_times(&self, record: &mut Record<'_>) {
+        let own = [
+            DELIVER_AT,
+            DELIVER_AFTER,
+            DELIVER_SPREAD,
+            DELIVER_BY,
+            SCHEDULER_EPOCH,
+        ];
+        let names = own
+            .into_iter()
+            .chain(self.aliases.iter().map(String::as_str));
+        names.for_each(|name| record.remove(name));
+        (record.headers).retain(|(name, _)| !name.starts_with(REPEAT.as_bytes()));
     }
 
     /// Makes a record look as the etf1 scheduler would deliver it.

@@ -82,7 +82,7 @@ pub(super) struct Session<'a> {
     pub(super) aliases: Vec<String>,
     /// The offsets of the open dead letters.
     pub(super) open_dead_letters: Range<i64>,
-    /// The ends of the inbox when an operator has allowed a loss. The dead letter of an earlier record may lack its content.
+    /// The ends of the inbox when an operator has allowed a loss. In each partition, one dead letter of an earlier record may lack its content.
     pub(super) skips_below: BTreeMap<i32, i64>,
     warnings: Warnings,
     store: PullServiceClient<Channel>,
@@ -215,6 +215,7 @@ impl<'a> Session<'a> {
             if stored.skip_lost
                 && let Some(lost) = cursor.skip_lost()
             {
+                (session.skips_below).retain(|at, _| usize::try_from(*at) != Ok(index));
                 output::warn(&format!(
                     "partition {index} skips the lost offsets {lost:?}"
                 ));

@@ -330,6 +330,7 @@ impl Transfer<'_, '_> {
             }
             match outcome {
                 Outcome::Stored(_) => {
+                    self.session.skips_below.remove(&index);
                     self.session.state.dead_letters += 1;
                     output::warn(&format!(
                         "partition {index}, offset {} goes to the topic {}: {}",

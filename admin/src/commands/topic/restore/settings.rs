@@ -2,7 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use common::partitioner::{LEARNED_SETTING, PARTITIONER_SETTING, Partitioners};
+use common::{
+    partitioner::{LEARNED_SETTING, PARTITIONER_SETTING, Partitioners},
+    record_defaults::TOMBSTONES_SETTING,
+};
 use proto::admin::v1 as pb;
 
 use crate::commands::schedule::WITHOUT_IDS;
@@ -38,13 +41,14 @@ pub(super) fn own(topic: &pb::Topic) -> Values {
         .collect()
 }
 
-/// Returns the settings that a topic gets from its backup. A topic from an earlier release must still take any partitioner.
+/// Returns the settings that a topic gets from its backup. A topic from an earlier release keeps the defaults of that release.
 pub(super) fn of_backup(old: &pb::Topic) -> Values {
     let mut values = own(old);
-    let takes_any = old
-        .setting(PARTITIONER_SETTING)
-        .filter(|value| *value == "any");
-    values.extend(takes_any.map(|any| (PARTITIONER_SETTING.into(), any.into())));
+    for (name, earlier) in [(PARTITIONER_SETTING, "any"), (TOMBSTONES_SETTING, "drop")] {
+        if old.setting(name) == Some(earlier) {
+            values.insert(name.into(), earlier.into());
+        }
+    }
     values
 }
 

@@ -10,12 +10,13 @@ use super::Controller;
 use crate::{
     control::{ControlResponse, RegisterNode},
     join::bootstrap::registered,
+    layout::REPLICAS,
     upgrade::migration::mixed_releases,
 };
 
 impl Controller {
     /// Gives a cluster that this node has just formed this node's settings, and a level: that of this node if it has run alone, else that of the earliest
-    /// release among its seeds. The topics of a node that has run alone get their replicas later.
+    /// release among its seeds. If the cluster begins with fewer than three nodes, its topics get their replicas later.
     ///
     /// No node is admitted before the founder has registered, and the founder calls this before each registration. So a kill cannot skip the step, and no
     /// node opens a partition before the metadata has the founder's settings.
@@ -23,6 +24,7 @@ impl Controller {
         &self,
         format: Level,
         settings: SettingValues,
+        seeds: usize,
     ) -> Result<(), String> {
         let image = self.metadata.image();
         let is_alone = self.metadata.is_leader() && self.metadata.members().voters.len() == 1;
@@ -39,7 +41,8 @@ impl Controller {
         if image.level < level {
             self.raise_level(level, settings).await?;
         }
-        if has_data && !image.awaits_replicas {
+        let begins_small = has_data || seeds < REPLICAS && level == Level::LATEST;
+        if begins_small && !image.awaits_replicas {
             let noted = self
                 .metadata
                 .propose(Command::AwaitReplicas { awaits: true })

@@ -40,8 +40,6 @@ pub(super) enum Content {
     Whole,
     /// The group has turned off the copying of records.
     Nothing,
-    /// The source record does not fit a segment of the target.
-    TooLarge,
 }
 
 /// The source partition, group and settings of a batch of dead letters.
@@ -172,7 +170,7 @@ impl Template {
             ("__dlq.errors.delivery.count", parked.failures.to_string()),
             (
                 "__dlq.errors.message",
-                self.message(
+                Self::message(
                     parked.given_up.context("the record is not given up")?,
                     parked.text.as_deref(),
                     source.is_some(),
@@ -192,19 +190,17 @@ impl Template {
         Ok(())
     }
 
-    fn message(&self, reason: Reason, text: Option<&String>, has_source: bool) -> String {
+    fn message(reason: Reason, text: Option<&String>, has_source: bool) -> String {
         let cause = match reason {
             Reason::Rejected => "rejected by a member",
             Reason::Exhausted => "delivery count limit reached",
             Reason::Removed => return "removed from its topic before its next try".into(),
         };
         let cause = text.map_or_else(|| cause.to_owned(), |text| format!("{cause}: {text}"));
-        match self.content {
-            _ if !has_source => format!("{cause}; the record was then removed from its topic"),
-            Content::TooLarge => {
-                format!("{cause}; the record is left out, because it is larger than segment.bytes")
-            }
-            Content::Whole | Content::Nothing => cause,
+        if has_source {
+            cause
+        } else {
+            format!("{cause}; the record was then removed from its topic")
         }
     }
 }

@@ -120,11 +120,7 @@ impl<'a> Sender<'a> {
             .await;
         committed
             .map_err(|_| Failure::Unknown("the progress of the group cannot be stored".into()))?;
-        let mut sent = self.call(plan.target, Some((plan.clone(), letters))).await;
-        if matches!(sent, Err(Failure::TooLarge)) {
-            let letters = self.read(&records, Content::TooLarge, true).await?;
-            sent = self.call(plan.target, Some((plan.clone(), letters))).await;
-        }
+        let sent = self.call(plan.target, Some((plan.clone(), letters))).await;
         match sent {
             Ok(_) => self.finish(&records),
             Err(failure) if self.is_outdated(&plan, &failure) => {
@@ -175,7 +171,7 @@ impl<'a> Sender<'a> {
         let image = self.context.store.metadata.image();
         let named = dead_letter_topic(image.group_configs.get(&*self.share.group));
         image.topic_by_id(plan.target.topic).is_none_or(|topic| {
-            matches!(failure, Failure::Refused(_)) && named != Some(&topic.name)
+            matches!(failure, Failure::Refused(_) | Failure::TooLarge) && named != Some(&topic.name)
         })
     }
 

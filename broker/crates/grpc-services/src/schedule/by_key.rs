@@ -16,7 +16,6 @@ use partition::{
     },
 };
 use proto::admin::v1 as pb;
-use scheduler::ENDED;
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
@@ -173,7 +172,7 @@ async fn change_in(
     .await
 }
 
-/// Cancels the recurring schedules that match a filter. They are cancelled by their keys, since their ids change with each delivery.
+/// Cancels the recurring schedules that match a filter, and forgets the ended ones. They are cancelled by their keys, since their ids change with each delivery.
 pub(super) async fn cancel_matching(
     broker: &Broker,
     filter: Arc<Filter>,
@@ -187,8 +186,8 @@ pub(super) async fn cancel_matching(
     let scan = blocking(move || {
         let mut counts = pb::BatchCancelScheduledMessagesResponse::default();
         for partition in of.partitions.iter().take_while(|_| !ended.is_cancelled()) {
-            partition.held().for_each_schedule(&mut |held| {
-                let key = held.schedule_key().filter(|_| of.fits(&held));
+            partition.held().for_each_schedule_with(true, &mut |held| {
+                let key = held.schedule_key().filter(|_| of.fits_or_ended(&held));
                 counts.matched += i64::from(key.is_some());
                 if let Some(key) = key.filter(|_| !dry_run) {
                     counts.cancelled += cancel_in(partition, key, &of, &label, now)?;
@@ -236,7 +235,7 @@ fn cancel_in(
     label: &[u8],
     now: TimestampMs,
 ) -> Result<i64, HeldError> {
-    let fits = |held: &HeldRecord| filter.fits(held) && !ENDED.contains(&held.due);
+    let fits = |held: &HeldRecord| filter.fits_or_ended(held);
     let cancelled = partition.cancel_by_key(key, Canceller::Operator, label, &fits, now)?;
     Ok(cancelled.is_some().into())
 }

@@ -7,6 +7,7 @@ use data_plane::Broker;
 use jobs::replay::Wanted;
 use partition::{Partition, held::read::HeldRecord};
 use proto::admin::v1 as pb;
+use scheduler::ENDED;
 use storage::record::Record;
 use tonic::Status;
 
@@ -20,6 +21,7 @@ pub(super) struct Filter {
     pub(super) is_recurring: bool,
     /// A paused schedule has no due time, so a filter by time does not match it.
     has_paused: bool,
+    has_times: bool,
     content: Wanted,
     /// The name of a header that must be null. A replay takes any value for it; a cancel must not.
     null_header: Option<String>,
@@ -50,6 +52,7 @@ impl Filter {
             before: DueTime(before.unwrap_or(i64::MAX)),
             is_recurring: filter.recurring,
             has_paused: after.or(before).is_none() || after == Some(DueTime::PAUSED.0),
+            has_times: after.or(before).is_some(),
             null_header: (header.clone()).and_then(|(name, value)| value.is_none().then_some(name)),
             content: Wanted {
                 key: filter.key.clone().map(Vec::from),
@@ -82,6 +85,14 @@ impl Filter {
             && (self.has_paused || held.due != DueTime::PAUSED)
             && (!self.is_recurring || held.repeats())
             && self.fits_content(&held.record)
+    }
+
+    /// Works like [`Self::fits`], but also takes the record of an ended schedule. That has no due time, so a filter by time does not match it.
+    pub(super) fn fits_or_ended(&self, held: &HeldRecord) -> bool {
+        if ENDED.contains(&held.due) {
+            return !self.has_times && self.fits_content(&held.record);
+        }
+        self.fits(held)
     }
 
     pub(super) fn fits_content(&self, record: &Record) -> bool {

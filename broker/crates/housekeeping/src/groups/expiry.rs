@@ -73,11 +73,7 @@ async fn due_times(broker: &Broker, positions: HashSet<Position>) -> DueTimes {
     };
     let retention_ms = broker.config.get().groups.offsets_retention_ms;
     let now = broker.now();
-    // After a step of the clock, the earlier time counts.
-    let doubted_ms = broker
-        .clock
-        .expiry_time()
-        .map_or(i64::MAX, |time| (now.0 - time.0).max(0));
+    let doubted_ms = broker.clock.doubted_ms();
     DueTimes {
         asked,
         topics,

@@ -233,6 +233,12 @@ impl BridgeJobs {
             common::record_defaults::check_delay(after_ms, self.config.get().schedule_max_delay_ms)
                 .map_err(BridgeError::Conflict)?;
         }
+        if (options.pull.as_ref()).is_some_and(|pull| pull.stores_tombstones.is_some())
+            && !image.is_upgraded()
+        {
+            let why = "a job can store tombstones only after chronosctl cluster finish-upgrade";
+            return Err(BridgeError::Conflict(why.into()));
+        }
         let conflict = image
             .bridge_jobs
             .values()

@@ -24,10 +24,9 @@ pub const BYTES_MAX: u64 = 512 * 1024;
 /// Segments are emptied if held records take at most 1 / `SHARE` of their bytes. Then at least three bytes are freed for each byte that is
 /// copied.
 const SHARE: u64 = 4;
-/// Records are copied only while fewer than this many records of the partition are copied or rescheduled. The due time of each such record
-/// is in memory until it is delivered (48 bytes), and in every manifest of the timers (16 bytes). That is 6 MB and 2 MB. Segments with more
-/// held records stay on the disk.
-pub const MOVED_MAX: u64 = 128 * 1024;
+/// An expired segment is emptied when it has been closed for so long, however many held records it has. So the data that retention has
+/// removed leaves the disk within 30 days, and no record is copied more often for that reason.
+const CLOSED_MS_MAX: i64 = 29 * 86_400_000;
 
 /// Returns the size of a held record in its HOLD frame.
 pub fn size(place: HoldPlace) -> u64 {
@@ -40,29 +39,28 @@ pub fn is_little(held_bytes: u64, pinned: &[Pinned]) -> bool {
     held_bytes.saturating_mul(SHARE) <= bytes
 }
 
-/// The held records in a segment.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct Survivors {
-    /// Their size.
-    pub bytes: u64,
-    /// The number of records that were neither copied nor rescheduled.
-    pub unmoved: u64,
-}
-
-/// Returns how many of the oldest segments are worth emptying if at most `room` more records may be copied for the first time. `held` has
-/// the held records of each segment.
-pub fn worth_emptying(pinned: &[Pinned], held: &[Survivors], room: u64) -> usize {
-    let mut sum = Survivors::default();
+/// Returns how many of the oldest segments are worth emptying. `held_bytes` has the size of the held records in each segment.
+pub fn worth_emptying(pinned: &[Pinned], held_bytes: &[u64]) -> usize {
+    let mut sum = 0;
     let mut worth = 0;
-    for (count, survivors) in (1..).zip(held) {
-        sum.bytes += survivors.bytes;
-        sum.unmoved += survivors.unmoved;
-        let segments = pinned.get(..count).unwrap_or_default();
-        if sum.unmoved <= room && is_little(sum.bytes, segments) {
+    for (count, bytes) in (1..).zip(held_bytes) {
+        sum += bytes;
+        if is_little(sum, pinned.get(..count).unwrap_or_default()) {
             worth = count;
         }
     }
     worth
+}
+
+/// Returns how many of the oldest segments must be emptied: because of their age, or because an operator has trimmed the log up to `trimmed_to`.
+pub fn overdue(pinned: &[Pinned], trimmed_to: Offset, now: TimestampMs) -> usize {
+    let is_overdue = |segment: &Pinned| {
+        segment.end <= trimmed_to || now.0.saturating_sub(segment.closed_ms) >= CLOSED_MS_MAX
+    };
+    pinned
+        .iter()
+        .rposition(is_overdue)
+        .map_or(0, |last| last + 1)
 }
 
 /// Held records that fit in one frame.
@@ -183,25 +181,27 @@ fn push(
 mod tests {
     use super::*;
 
+    fn pinned(sizes: &[u64]) -> Vec<Pinned> {
+        let segment = |(i, bytes): (i64, &u64)| Pinned {
+            end: Offset(i),
+            bytes: *bytes,
+            closed_ms: i,
+        };
+        (1..).zip(sizes).map(segment).collect()
+    }
+
+    #[test]
+    fn segments_are_overdue_after_29_days_or_a_trim() {
+        let overdue =
+            |trimmed_to, now| overdue(&pinned(&[1; 3]), Offset(trimmed_to), TimestampMs(now));
+        assert_eq!(overdue(0, CLOSED_MS_MAX), 0);
+        assert_eq!(overdue(0, CLOSED_MS_MAX + 2), 2);
+        assert_eq!(overdue(1, 0), 1);
+    }
+
     #[test]
     fn segments_are_emptied_if_each_copied_byte_frees_three() {
-        let pinned = |sizes: &[u64]| -> Vec<Pinned> {
-            let segment = |(i, bytes): (i64, &u64)| Pinned {
-                end: Offset(i),
-                bytes: *bytes,
-            };
-            (1..).zip(sizes).map(segment).collect()
-        };
-        let survivors = |pending: &[u64]| -> Vec<Survivors> {
-            let of = |bytes: &u64| Survivors {
-                bytes: *bytes,
-                unmoved: 1,
-            };
-            pending.iter().map(of).collect()
-        };
-        let worth = |sizes: &[u64], pending: &[u64]| {
-            worth_emptying(&pinned(sizes), &survivors(pending), MOVED_MAX)
-        };
+        let worth = |sizes: &[u64], held: &[u64]| worth_emptying(&pinned(sizes), held);
         assert_eq!(worth(&[100, 100], &[25, 25]), 2);
         assert_eq!(worth(&[100, 100], &[25, 26]), 1);
         assert_eq!(worth(&[100, 100], &[26, 25]), 0);
@@ -210,11 +210,5 @@ mod tests {
         assert_eq!(worth(&[100, 100, 100], &[100, 0, 0]), 0);
         assert_eq!(worth(&[], &[]), 0);
         assert!(is_little(25, &pinned(&[60, 40])) && !is_little(26, &pinned(&[60, 40])));
-        // At most `room` records are copied, however small they are.
-        for room in 0..4 {
-            let few = survivors(&[1, 1, 1]);
-            let worth = worth_emptying(&pinned(&[100, 100, 100]), &few, room);
-            assert_eq!(worth as u64, room);
-        }
     }
 }

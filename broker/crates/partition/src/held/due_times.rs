@@ -16,7 +16,7 @@ const RECORDS_PER_LOCK: usize = 1_000;
 const BYTES_PER_LOOKUP: usize = 16 << 10;
 
 impl HeldRecords {
-    /// Returns the records sorted by id, without repetitions, each with its due time: the current one if it is in memory, else the one in
+    /// Returns the records sorted by id, without repetitions, each with its due time: the current one if it was moved, else the one in
     /// its HOLD. The due time is `None` if the record was never held or is gone from the log. Blocks on the disk.
     pub fn due_times(
         &self,
@@ -33,7 +33,7 @@ impl HeldRecords {
         };
         let mut records = Vec::with_capacity(ids.len());
         for ids in ids.chunks(RECORDS_PER_LOCK) {
-            for (id, known) in ids.iter().zip(self.known_due_times(ids)) {
+            for (id, known) in ids.iter().zip(self.known_due_times(ids)?) {
                 let due = match known {
                     None => reader.due(*id)?,
                     known => known,

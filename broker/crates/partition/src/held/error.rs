@@ -93,11 +93,6 @@ pub enum HeldError {
     /// Copies would exceed the limit of the topic that the text names.
     #[error("{0}")]
     Limit(String),
-    /// Too many records are rescheduled: their due times are kept in memory.
-    #[error(
-        "a million records of the partition wait for a time that they were moved to: cancel them, and hold new ones instead"
-    )]
-    TooManyMoved,
 }
 
 impl HeldError {

@@ -279,23 +279,27 @@ impl HeldRecords {
 
     /// Returns the due times of held records that are known without reading their first HOLD: of records that were rescheduled, and of those
     /// whose HOLD is gone, damaged or not committed yet.
-    pub(super) fn known_due_times(&self, ids: &[ScheduleId]) -> Vec<Option<DueTime>> {
-        let state = self.lock();
+    pub(super) fn known_due_times(
+        &self,
+        ids: &[ScheduleId],
+    ) -> Result<Vec<Option<DueTime>>, StoreError> {
+        let mut state = self.lock();
         let due = |id: &ScheduleId| {
             let stalled = state.stalled.get(id);
-            let found = stalled.or_else(|| state.find_before_timers(*id));
-            let due = found.map(|entry| entry.key.due);
-            due.or_else(|| state.timers.moved_to(*id))
+            match stalled.or_else(|| state.find_before_timers(*id)) {
+                Some(entry) => Ok(Some(entry.key.due)),
+                None => state.moved_to(*id),
+            }
         };
         ids.iter().map(due).collect()
     }
 
     /// Returns whether the request with this id may have rescheduled a record: the record was rescheduled, and the request is not in
-    /// memory, but may be in the log.
+    /// memory, but may be in the log. Blocks on the disk.
     pub fn may_have_moved(&self, id: ScheduleId, request_id: &[u8]) -> bool {
-        let state = self.lock();
+        let mut state = self.lock();
         !request_id.is_empty()
-            && state.timers.moved_to(id).is_some()
             && !state.requests.has(request_id)
+            && !matches!(state.moved_to(id), Ok(None))
     }
 }

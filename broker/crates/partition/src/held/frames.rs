@@ -9,7 +9,7 @@ use kafka_compat::{
     record_headers::{DUE_AT, SCHEDULE_ID},
     records,
 };
-use scheduler::{HoldPlace, RunPlaces, TimerEntry, TimerKey};
+use scheduler::{HoldPlace, RunPlaces, StoreError, TimerEntry, TimerKey};
 use storage::{
     batch::BatchView,
     control::Marker,
@@ -43,7 +43,7 @@ impl HeldState {
             for record in fired_records(frame).ok_or(RecoveryError::Fire(at))? {
                 let key = record.as_ref().and_then(fired_key);
                 let key = key.ok_or(RecoveryError::Fire(at))?;
-                if self.may_settle(at, key.id) {
+                if self.may_settle(at, key.id)? {
                     fired.push(key);
                 }
             }
@@ -75,7 +75,7 @@ impl HeldState {
                 places = self.timers.run_reader().places(keys)?;
             }
             for entry in cancel.entries {
-                if self.may_settle(at, entry.id) {
+                if self.may_settle(at, entry.id)? {
                     self.apply_cancel(entry, log, &places)?;
                 }
             }
@@ -99,12 +99,12 @@ impl HeldState {
 
     /// Returns whether the frame at `at` may settle or change a record. It does not if the timers' checkpoint has that. If the HOLD of the record was
     /// deleted before the log was opened, the record can only be one that was copied forward, or that was settled after the checkpoint.
-    fn may_settle(&self, at: Offset, id: ScheduleId) -> bool {
+    fn may_settle(&self, at: Offset, id: ScheduleId) -> Result<bool, StoreError> {
         let may_be_held = id.0 >= self.first_kept.0
             || self.checkpoint.settled_to > Offset(0)
-            || self.timers.moved_to(id).is_some()
+            || self.timers.moved_to(id)?.is_some()
             || self.uncommitted.find(id).is_some();
-        !self.has_applied(at, id) && may_be_held
+        Ok(!self.has_applied(at, id) && may_be_held)
     }
 
     /// Returns whether the checkpoint of the timers includes the effect of the frame at `at` on a record.
@@ -117,7 +117,7 @@ impl HeldState {
         let (mut copied, mut held) = (Vec::new(), Vec::new());
         for entry in timers(hold) {
             let id = entry.key.id;
-            let due = self.timers.moved_to(id).unwrap_or(entry.key.due);
+            let due = self.moved_to(id)?.unwrap_or(entry.key.due);
             if let Some(known) = self.find_timer(TimerKey { due, id }, &RunPlaces::default())? {
                 copied.push((known, entry.place));
             } else if !self.has_applied(hold.base_offset, id) {
@@ -136,7 +136,11 @@ impl HeldState {
         log: &Log,
         places: &RunPlaces,
     ) -> Result<(), RecoveryError> {
-        let due = match entry.due.or_else(|| self.timers.moved_to(entry.id)) {
+        let known = match entry.due {
+            None => self.moved_to(entry.id)?,
+            due => due,
+        };
+        let due = match known {
             Some(due) => due,
             None => match find_hold(log, entry.id)? {
                 Some(hold) => hold.key.due,

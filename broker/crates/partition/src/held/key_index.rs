@@ -362,6 +362,13 @@ impl KeyIndex {
         self.left_by_sweep.store(keys, Ordering::Relaxed);
     }
 
+    /// Rewrites the files of the index without the removed keys, if the disk `has_space` for so many bytes. Blocks on the disk.
+    pub fn erase_removed(&self, has_space: impl FnOnce(u64) -> bool) {
+        if let Some(store) = self.existing().filter(|store| has_space(store.bytes())) {
+            store.compact();
+        }
+    }
+
     /// Removes all keys of a partition, and its last id.
     pub fn remove_partition(&self, partition: PartitionKey) -> Result<(), KvError> {
         let index = partition.index + 1;

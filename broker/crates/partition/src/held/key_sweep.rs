@@ -1,7 +1,10 @@
 //! Removes schedule keys without a held record from the index. They remain there after a delivery, a cancel, or a replacement by a record
 //! without a delay: a removal would wait for the disk, and another leader could still truncate the frame.
 
-use std::io;
+use std::{
+    hash::{BuildHasher, RandomState},
+    io,
+};
 
 use bytes::Bytes;
 use common::units::{DueTime, Offset, ScheduleId};
@@ -76,10 +79,10 @@ impl HeldIds {
 
 impl HeldState {
     /// Returns a filter for all held records, which has those that are not in the timers yet.
-    fn ids_outside_timers(&self, end: Offset) -> HeldIds {
+    fn ids_outside_timers(&self) -> HeldIds {
         let outside = || self.uncommitted.iter().chain(self.transactional.iter());
         let count = self.timers.len() + outside().count();
-        let mut held = HeldIds::with_capacity(count as u64, end.0.cast_unsigned());
+        let mut held = HeldIds::with_capacity(count as u64, RandomState::new().hash_one(0));
         outside().for_each(|entry| held.add(entry.key.id));
         held
     }
@@ -92,7 +95,7 @@ impl HeldState {
         end: Offset,
         is_stopped: &dyn Fn() -> bool,
     ) -> io::Result<usize> {
-        let mut held = self.ids_outside_timers(end);
+        let mut held = self.ids_outside_timers();
         let timers = self.timers.snapshot();
         let read = timers.for_each(TimerKey::FIRST, DueTime(i64::MAX), &mut |entry| {
             held.add(entry.key.id);
@@ -117,7 +120,7 @@ impl HeldRecords {
         let (log_end, mut held) = {
             let state = self.lock();
             let log_end = self.offsets().log_end;
-            (log_end, state.ids_outside_timers(log_end))
+            (log_end, state.ids_outside_timers())
         };
         // The keys of ended schedules stay, too.
         let read = self.read_snapshot(|timers| {

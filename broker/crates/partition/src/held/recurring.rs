@@ -151,6 +151,15 @@ impl HeldRecords {
         &self,
         each: &mut dyn FnMut(HeldRecord) -> Result<bool, HeldError>,
     ) -> Result<(), HeldError> {
+        self.for_each_schedule_with(false, each)
+    }
+
+    /// Does the work of [`Self::for_each_schedule`]. `with_ended` adds the records that remember ended schedules.
+    pub fn for_each_schedule_with(
+        &self,
+        with_ended: bool,
+        each: &mut dyn FnMut(HeldRecord) -> Result<bool, HeldError>,
+    ) -> Result<(), HeldError> {
         let (mut loader, mut from, mut at_once) =
             (Loader::new(self), Vec::new(), KEYS_OF_FIRST_READ);
         loop {
@@ -161,9 +170,10 @@ impl HeldRecords {
             (from, at_once) = ([last, &[0][..]].concat(), KEYS_PER_READ);
             // Neighbors in the log are read together.
             keys.sort_unstable_by_key(|(_, keyed)| keyed.id);
-            let is_active = |keyed: &Keyed| keyed.repeats && !ENDED.contains(&keyed.due);
-            for (key, _) in keys.iter().filter(|(_, keyed)| is_active(keyed)) {
-                if let Some(record) = loader.load_by_key(key)?
+            let is_wanted =
+                |keyed: &Keyed| keyed.repeats && (with_ended || !ENDED.contains(&keyed.due));
+            for (key, _) in keys.iter().filter(|(_, keyed)| is_wanted(keyed)) {
+                if let Some(record) = loader.load_keyed(key, with_ended)?
                     && !each(record)?
                 {
                     return Ok(());

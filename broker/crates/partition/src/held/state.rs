@@ -296,9 +296,16 @@ impl HeldState {
             .then(|| self.uncommitted.last_due_end(DueTime(now.0)))?
     }
 
+    /// Returns the due time of a record that was rescheduled or copied forward. That record can be settled. May read from the disk.
+    pub(super) fn moved_to(&mut self, id: ScheduleId) -> Result<Option<DueTime>, StoreError> {
+        let due = self.timers.moved_to(id);
+        self.is_damaged |= matches!(due, Err(StoreError::Damaged));
+        due
+    }
+
     /// Returns whether the timers have a record. `due` is the due time in its HOLD; the record may have been rescheduled.
     fn is_in_timers(&mut self, TimerKey { due, id }: TimerKey) -> Result<bool, StoreError> {
-        let due = self.timers.moved_to(id).unwrap_or(due);
+        let due = self.moved_to(id)?.unwrap_or(due);
         Ok(self.timers.get(TimerKey { due, id })?.is_some())
     }
 
@@ -458,7 +465,7 @@ impl HeldState {
         if let Some(entry) = elsewhere.or_else(|| self.stalled.get(&id)) {
             return Ok(Some(*entry));
         }
-        let Some(due) = self.timers.moved_to(id).or(hold_due) else {
+        let Some(due) = self.moved_to(id)?.or(hold_due) else {
             return Ok(None);
         };
         let key = TimerKey { due, id };

@@ -106,8 +106,8 @@ pub struct Registry {
     pub(super) slots: RwLock<foldhash::HashMap<PartitionKey, Slot>>,
     /// The topics and settings of the last image.
     pub(super) followed: Mutex<Followed>,
-    /// Is locked during a retention pass.
-    pub(super) retaining: Mutex<()>,
+    /// Is locked during a retention pass. Has the time at which the keys of settled records were last erased.
+    pub(super) retaining: Mutex<Option<TimestampMs>>,
     /// Whether the last reconcile could not remove the folders of a deleted topic.
     pub(super) removal_failed: AtomicBool,
     /// The inboxes for which deliveries wait in the last image.
@@ -356,6 +356,11 @@ impl Registry {
     /// Returns the time by which data expires; `None` while nothing may expire.
     pub fn expiry_time(&self) -> Option<TimestampMs> {
         self.options.clock.expiry_time()
+    }
+
+    /// Returns the part of an age that must not count for expiry.
+    pub fn doubted_ms(&self) -> i64 {
+        self.options.clock.doubted_ms()
     }
 
     /// Returns how far a test has moved the node's clock ahead of that of clients.

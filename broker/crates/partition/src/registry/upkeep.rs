@@ -17,6 +17,8 @@ use tracing::{error, info, warn};
 use super::Registry;
 use crate::{Protection, TopicConfig, message_ids::flush::flush_all, partition::Partition};
 
+/// The pause between two passes that erase the keys of settled records.
+const ERASE_KEYS_EVERY_MS: i64 = 86_400_000;
 /// Logs free their spare space when the disk has less than this many times the reserve left.
 const RESERVES_LOW: u64 = 2;
 
@@ -79,7 +81,7 @@ impl Registry {
         stopped: &CancellationToken,
         protections_of: &dyn Fn(&Partition) -> Vec<Protection>,
     ) {
-        let _one = self.retaining.lock();
+        let mut keys_erased_at = self.retaining.lock();
         for (log, topic, partition) in until(stopped, self.logs()) {
             if let Some(now) = self.expiry_time()
                 && let Err(error) = log.remove_old_truncated(now.0)
@@ -110,7 +112,7 @@ impl Registry {
             }
         }
         if !stopped.is_cancelled() {
-            self.sweep_keys();
+            self.sweep_keys_if_due(&mut keys_erased_at);
         }
     }
 
@@ -124,13 +126,27 @@ impl Registry {
         partition.retain_or_copy_forward(now, Some(&|| self.disk_space()))
     }
 
-    /// Removes schedule keys without a held record from the index if there may be many.
-    fn sweep_keys(&self) {
+    /// Removes schedule keys without a held record from the index if there may be many. Once a day, it erases them from the disk, however few
+    /// they are.
+    fn sweep_keys_if_due(&self, erased_at: &mut Option<TimestampMs>) {
+        let (now, keys) = (self.now(), &self.options.keys);
+        let must_erase = (now.0 - erased_at.get_or_insert(now).0).abs() >= ERASE_KEYS_EVERY_MS;
         let online = self.online();
         let pending = online.iter().map(|p| p.held().stored_size().records).sum();
-        if !self.options.keys.needs_sweep(pending) {
+        // The next retention check repeats a sweep that has met a change of leaders.
+        if !(must_erase || keys.needs_sweep(pending)) || !self.sweep_keys(&online) {
             return;
         }
+        keys.finish_sweep();
+        if must_erase {
+            *erased_at = Some(now);
+            let disk = self.disk_space();
+            keys.erase_removed(|bytes| disk.is_none_or(|disk| disk.keeps(RESERVES_LOW, bytes)));
+        }
+    }
+
+    /// Sweeps the keys of these partitions, and of those that the node follows. Returns false if that was interrupted.
+    fn sweep_keys(&self, online: &[Arc<Partition>]) -> bool {
         let has_keys = |key| !matches!(self.options.keys.is_ahead(key, Offset(0)), Ok(false));
         let mut is_complete = true;
         let mut report = |topic: &str, partition: i32, swept: io::Result<usize>| match swept {
@@ -169,10 +185,7 @@ impl Registry {
                 self.sweep_keys_of(replica),
             );
         }
-        // The next retention check repeats a sweep that has met a change of leaders.
-        if is_complete {
-            self.options.keys.finish_sweep();
-        }
+        is_complete
     }
 
     /// Unlinks removed files whose delay is over.

@@ -67,7 +67,7 @@ impl Letter<'_> {
             key: self.message.key(),
             value: self.message.payload(),
             timestamp: None,
-            headers: Some(self.source.headers(job, Some(&self.message), cause)),
+            headers: Some(self.source.headers(job, &self.message, cause)),
         }
     }
 }

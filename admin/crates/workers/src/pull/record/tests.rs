@@ -177,4 +177,5 @@ fn a_stored_tombstone_replaces_its_key_without_a_delay() {
     assert_eq!(commands(&rules, None, &[]), "cancel k");
     rules.stores_tombstones = true;
     assert_eq!(commands(&rules, None, &[]), "k");
+    assert_eq!(commands(&rules, None, &[(SCHEDULER_EPOCH, "soon")]), "k");
 }

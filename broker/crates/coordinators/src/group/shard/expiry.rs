@@ -19,6 +19,8 @@ use crate::{
 
 /// A batch of a check ends with the record that reaches this size.
 const BATCH_BYTES: usize = 512 << 10;
+/// The stored due time of an offset whose group has read all records, and whose topic has held some. A replica that began empty does not know that.
+const AWAITS_RECORD: i64 = 1;
 
 /// The latest due time of a topic's records.
 #[derive(Clone, Copy, Debug)]
@@ -75,8 +77,13 @@ impl Idle<'_> {
     /// Returns the due time that an earlier check has found for this period.
     fn last_found_due_time(&self) -> Option<i64> {
         let last = self.value.last_due;
-        last.filter(|last| last.idle_period == self.period)
+        last.filter(|last| last.idle_period == self.period && last.due_ms != AWAITS_RECORD)
             .map(|last| last.due_ms)
+    }
+
+    fn awaits_record(&self) -> bool {
+        let last = self.value.last_due;
+        last.is_some_and(|last| last.due_ms == AWAITS_RECORD)
     }
 
     fn position(&self) -> Position {
@@ -100,7 +107,7 @@ fn last_due_ms(idle: &[Idle<'_>], due_times: &DueTimes) -> Option<i64> {
     for idle in new() {
         answered = answered.max(due_times.topics.get(idle.topic)?.due.0);
     }
-    if answered == 0 {
+    if answered == 0 && !new().any(Idle::awaits_record) {
         return Some(stored.unwrap_or(0));
     }
     let has_unread = new().any(|idle| due_times.unread.contains(&idle.position()));
@@ -233,9 +240,12 @@ impl GroupShard {
             }
             // The group may have held records between the question and its last commit.
             let is_new = idle.last_found_due_time().is_none() && since_ms < due_times.asked.0;
-            if let Some(due_ms) = due_ms.filter(|due_ms| is_new && *due_ms > 0)
-                && let Some(answer) = due_times.topics.get(topic)
-            {
+            let Some(answer) = due_times.topics.get(topic).filter(|_| is_new) else {
+                continue;
+            };
+            let begins_to_wait = answer.due.0 > 0 && !idle.awaits_record();
+            let found = due_ms.or(begins_to_wait.then_some(AWAITS_RECORD));
+            if let Some(due_ms) = found.filter(|due_ms| *due_ms > 0) {
                 let value = OffsetValue {
                     topic_id: value.topic_id.or(Some(answer.id)),
                     last_due: Some(LastDue {

@@ -86,6 +86,10 @@ fn a_group_that_has_read_all_waits_for_records_that_are_held_after_it_has_left()
     world.pass(100 * DAY);
     let decided = world.shard.expire(&world.answers(1), world.now);
     assert!(world.perform(decided));
+    // The next leader of the topic began empty.
+    let mut world = world.restarted();
+    let decided = world.shard.expire(&world.answers(0), world.now);
+    assert!(world.perform(decided));
     // The reminder is delivered, and the retention begins.
     world.expire_after(100 * DAY, Some(1));
     let mut world = world.restarted();

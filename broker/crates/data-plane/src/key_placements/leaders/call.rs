@@ -19,7 +19,7 @@ pub(super) type SoughtKeys = Vec<(Vec<u8>, ())>;
 /// Schedule keys, each with the partition that has its recurring schedule; in a topic that refuses misplaced records, any record.
 pub(super) type FoundKeys = Vec<(Vec<u8>, i32)>;
 
-/// A call about some partitions of a topic. All but the first two need [`metadata::KEY_PLACEMENT_LEVEL`].
+/// A call about some partitions of a topic. A node of release 0.4.0 knows only the first two.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Call {
     /// Asks whether a partition has a recurring schedule.

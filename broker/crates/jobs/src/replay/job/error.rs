@@ -21,7 +21,7 @@ pub enum JobError {
     Refused(String),
     /// The retention of the target would delete a copy at once.
     #[error(
-        "the record at {partition}:{offset} is older than retention.ms of the target, which would delete its copy at once; use --new-timestamps, begin later, or raise that setting"
+        "the record at {partition}:{offset} is older than retention.ms of the target, which would delete its copy at once; raise that setting, or start the job with --new-timestamps or a later --from"
     )]
     Expired {
         /// The source partition.
@@ -65,7 +65,10 @@ impl JobError {
     pub(super) fn is_passing(&self) -> bool {
         matches!(
             self,
-            Self::Passing(_) | Self::Metadata(_) | Self::Source(ReplayError::DamagedReplica(..))
+            Self::Passing(_)
+                | Self::Expired { .. }
+                | Self::Metadata(_)
+                | Self::Source(ReplayError::DamagedReplica(..))
         )
     }
 

@@ -45,7 +45,7 @@ def warm_up(broker):
     records = max(1000, int(WARM_MB * 1e6 / KB))
     broker.bench("produce", topic="warm", records=records)
     broker.bench("consume", topic="warm")
-    broker.ctl("topic", "delete", "warm")
+    broker.ctl("topic", "delete", "warm", "--with-held")
     settle()
 
 

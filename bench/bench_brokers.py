@@ -195,8 +195,9 @@ class Broker:
             raise Failed(f"{topic} with {partitions} partitions was not created")
 
     def delete(self, topic: str) -> None:
-        """Deletes a topic."""
-        self.ctl("topic", "delete", topic)
+        """Deletes a topic, with its held records if it has some."""
+        if self.ctl("topic", "delete", topic) is None:
+            self.ctl("topic", "delete", topic, "--with-held")
 
     def bench(self, what, *args, **options):
         """Runs `chronosctl bench` with one or two words, and returns its result. Options with the value None are omitted, and underscores

@@ -89,7 +89,7 @@ class Forward:
         return self
 
     def __exit__(self, *_):
-        self.ctl("stop", self.topic)
+        self.ctl("stop", self.topic, "--force")
 
 
 class AtLeastOnce(Forward):

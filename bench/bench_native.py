@@ -76,7 +76,7 @@ def ids(folder):
                     topic = f"{kind}-{policy}-{turn}"
                     runs[kind] = broker.bench("produce", *extra, "-p", "4", "--topic-config", f"flush.policy={policy}",
                                               topic=topic, records=int(1_000_000 * SCALE), size=1024)
-                    broker.ctl("topic", "delete", topic)
+                    broker.ctl("topic", "delete", topic, "--with-held")
                 rate = {kind: run["megabytes_per_second"] for kind, run in runs.items()}
                 cpu = {kind: run["cpu_seconds_per_million_records"] for kind, run in runs.items()}
                 peak = max(peak, runs["ids"]["rss_peak_bytes"] / 1e6)

@@ -1012,7 +1012,7 @@ tests:
           - exp_labels: { severity: "warn", instance: "n1:9644" }
             exp_annotations:
               summary: "dead letters of a share group cannot be written"
-              description: "`chronosctl group describe` shows why. Fix the cause before retention removes the waiting records. docs/troubleshooting.md#chronosdeadletterswait"
+              description: "`chronosctl group describe` shows why. The records wait until you have fixed the cause. docs/troubleshooting.md#chronosdeadletterswait"
   # ChronosShareGroupFull fires if a partition has been full for five minutes.
   - interval: 1m
     input_series:
@@ -1029,6 +1029,24 @@ tests:
             exp_annotations:
               summary: "a share group gets no new records, because too many wait for a retry, for their key or for the dead-letter topic"
               description: "Find out why its records fail, or raise chronos.share.parked.max. docs/troubleshooting.md#chronossharegroupfull"
+  # ChronosRetentionHeldBack fires once if two nodes have kept expired records for an hour.
+  - interval: 1m
+    input_series:
+      - series: 'chronos_retention_held_back_bytes{instance="n1:9644",topic="t",work="open dead letters",command="chronosctl dlq purge t"}'
+        values: "5x70"
+      - series: 'chronos_retention_held_back_bytes{instance="n2:9644",topic="t",work="open dead letters",command="chronosctl dlq purge t"}'
+        values: "7x70"
+    alert_rule_test:
+      - eval_time: 59m
+        alertname: ChronosRetentionHeldBack
+        exp_alerts: []
+      - eval_time: 61m
+        alertname: ChronosRetentionHeldBack
+        exp_alerts:
+          - exp_labels: { severity: "warn", topic: "t", work: "open dead letters", command: "chronosctl dlq purge t" }
+            exp_annotations:
+              summary: "retention of t keeps open dead letters"
+              description: "Finish that work, or discard it with `chronosctl dlq purge t`. docs/troubleshooting.md#chronosretentionheldback"
   # ChronosShareGroupStalls fires five minutes after a record has become an hour old.
   - interval: 1m
     input_series:

@@ -35,6 +35,7 @@ COVERS = {
     "PullWaits": "PULL_JOB_WAITS",
     "RaftNoLeader": "NO_LEADER",
     "ReplayJobFailed": "REPLAY_JOB_FAILED",
+    "RetentionHeldBack": "RETENTION_HELD_BACK",
     "ShareGroupFull": "SHARE_GROUP_FULL",
 }
 

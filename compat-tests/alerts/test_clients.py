@@ -84,14 +84,16 @@ def test_consumers(prometheus: Prometheus, watched: Node) -> None:
             load.repeat(lambda: member.consume(50_000, 0.5))
 
 
+@pytest.mark.node(["log.retention.check.interval.ms=200"])
 def test_share_groups(prometheus: Prometheus, watched: Node) -> None:
     groups = {"idle": "", "dead": "--tries 2 --dead-letter-topic dlq.dead", "full": "--per-key 1 --backoff 10m --set chronos.share.parked.max=3"}
     for group, options in groups.items():
         ctl(watched, f"topic create {group}", f"group setup {group} --topic {group} {options}")
     sender = producer(watched.kafka)
-    with prometheus.fault("a share group has no worker", "ShareGroupStalls"):
+    with prometheus.fault("a share group has no worker", "ShareGroupStalls", "RetentionHeldBack"):
+        ctl(watched, "topic alter idle -c retention.ms=1")
         send(sender, "idle")
-    with prometheus.advice("start a worker", "ShareGroupStalls"):
+    with prometheus.advice("start a worker", "ShareGroupStalls", "RetentionHeldBack"):
         ctl(watched, "work idle -g idle --count 1 -- true")
     with prometheus.fault("the dead-letter topic is not enabled", "DeadLettersWait"):
         ctl(watched, "topic alter dlq.dead -c errors.deadletterqueue.group.enable=false", "produce dead -v v", "work dead -g dead --count 2 -- false")

@@ -130,7 +130,7 @@ def test_a_deleted_topic_is_merged_from_a_drill_that_changes_nothing(scratch: Pa
         send(node, "t", {"delivered": {AFTER: "300", "chronos-target-topic": "elsewhere"}, "held": LATER})
         wait_until("the delivery", lambda: values(node, "t"), WAIT_S)
         before, point_ms = held(node, "t"), back_up(node)["point_ms"]
-        ctl(node, "topic", "delete", "t")
+        ctl(node, "topic", "delete", "t", "--with-held")
         back_up(node)
         create_topic(node.kafka, "t")
         objects = files(scratch / "backup")
@@ -147,7 +147,7 @@ def test_a_deleted_topic_is_merged_from_a_drill_that_changes_nothing(scratch: Pa
                 for source in side, second:
                     ctl(node, "pull", "start", "t", "--from", source.kafka, "--into", "t.restored", "--start", "earliest", "--overdue", "deliver")
                     wait_until("the records are merged", lambda: ctl(node, "pull", "status")[0]["behind"] == 0, WAIT_S)
-                    ctl(node, "pull", "stop")
+                    ctl(node, "pull", "stop", "--force")
                     assert [(record.value(), header(record, "chronos-schedule-id")) for record in read_all(node.kafka, "t.restored").values()] == [(b"delivered", "0")]
             ctl(node, "topic", "alter", "t", "-c", "chronos.dedup.window.ms=1")
             assert copy(node, "t", "--source", side.grpc) == {"duplicate": 1}

@@ -89,7 +89,7 @@ def test_a_merge_skips_and_repeats_nothing_or_is_refused(scratch: Path) -> None:
         send_all(node.kafka, "t", old, timeout_s=WAIT_S)
         ctl(node, "group", "seek", "reader", "-t", "t", "--to", 20_000)
         back_up(node)
-        ctl(node, "topic", "delete", "t")
+        ctl(node, "topic", "delete", "t", "--with-held")
         send(node, "t", {"new": {}})
         assert "reader has not read the new records" in refusal(node, "--merge")
         ctl(node, "group", "seek", "reader", "-t", "t", "--to", "latest")
@@ -100,7 +100,7 @@ def test_a_merge_skips_and_repeats_nothing_or_is_refused(scratch: Path) -> None:
         member.close()
         ctl(node, "forward", "start", "t*", "--to", node.kafka, "--prefix", "out.", "--job", "job")
         assert "forward job" in refusal(node, "--merge")
-        ctl(node, "forward", "stop", "job")
+        ctl(node, "forward", "stop", "job", "--force")
         command = [chronosctl(), "--bootstrap", node.kafka, "--admin", node.grpc, "topic", "restore", "t", "--merge", "--work-dir", str(scratch)]
         with subprocess.Popen(command) as interrupted:
             wait_until("the copy begins", lambda: any(path.stat().st_size > 100_000 for path in node.partition_dir("t").glob("segments/*.log")), WAIT_S, 0.001)
@@ -109,7 +109,7 @@ def test_a_merge_skips_and_repeats_nothing_or_is_refused(scratch: Path) -> None:
         assert values(node, "t") == ["new", *old] and left_for(node, "reader") == old[20_000:]
         assert "retention.ms=600000" not in str(own_settings(node)) and "max.message.bytes" not in str(own_settings(node))
         back_up(node)
-        ctl(node, "topic", "delete", "t")
+        ctl(node, "topic", "delete", "t", "--with-held")
         assert "2 deleted topics named t" in refusal(node)
 
 
@@ -120,7 +120,7 @@ def test_a_restore_takes_no_free_id_and_moves_no_key(scratch: Path) -> None:
         ctl(node, "dedup", "forget", "t", "free")
         ctl(node, "topic", "alter", "t", "-c", "cleanup.policy=compact")
         back_up(node)
-        ctl(node, "topic", "delete", "t")
+        ctl(node, "topic", "delete", "t", "--with-held")
         create_topic(node.kafka, "t")
         assert "chronosctl topic grow t 2" in refusal(node, "--merge")
         ctl(node, "topic", "grow", "t", 2)
@@ -147,7 +147,7 @@ def test_each_kind_of_record_returns_once_and_knows_its_resend(scratch: Path) ->
         send(node, "t", {"retry": copied, "later retry": {**copied, AFTER: "2d"}})
         before = sorted(values(node, "t")), held(node, "t")
         back_up(node)
-        ctl(node, "topic", "delete", "t")
+        ctl(node, "topic", "delete", "t", "--with-held")
         send(node, "t", {"resent": with_ids["resent"]})
         for _ in range(2):
             restore(node, scratch, "--merge")
@@ -162,7 +162,7 @@ def test_a_copy_from_a_side_node_reaches_the_work_queue(scratch: Path) -> None:
         ctl(node, "cluster", "pause-deliveries")
         send(node, "t", {"overdue": {AFTER: "300"}})
         back_up(node)
-        ctl(node, "topic", "delete", "t")
+        ctl(node, "topic", "delete", "t", "--with-held")
         ctl(node, "cluster", "resume-deliveries")
         create_topic(node.kafka, "t")
         with restored(scratch, settings, "--topic", "t") as side:

@@ -249,8 +249,13 @@ class Cluster:
         return topic in self.metadata().topics
 
     def delete_topic(self, topic: str) -> None:
-        """Deletes a topic."""
-        self.admin.delete_topics([topic], operation_timeout=10)[topic].result(20)
+        """Deletes a topic, with its held records if it has some."""
+        try:
+            self.admin.delete_topics([topic], operation_timeout=10)[topic].result(20)
+        except KafkaException as error:
+            if error.args[0].name() != "POLICY_VIOLATION":
+                raise
+            self.controller().ctl("topic", "delete", topic, "--with-held").check_returncode()
 
     def lacking(self) -> list[str]:
         """Returns the partitions that lack replicas in sync."""

@@ -96,6 +96,8 @@ def test_a_clock_that_is_a_year_ahead_for_a_moment_delivers_nothing(scratch):
     node.hold("a second", 1_000)
     node.set_clock(AHEAD + 365 * 24)
     wait_until("the record of a second is delivered", node.found)
+    node.broker.kill()
+    node.broker.start()
     assert "CLOCK_DIFFERS" in node.broker.ctl("cluster", "health").stdout
     node.set_clock(AHEAD)
     node.hold("set right", 100)

@@ -107,7 +107,7 @@ def test_a_topic_that_cannot_refuse_reports(node: Node, scratch: Path) -> None:
         assert not refused(source.kafka, "t", named({CANCEL: "key"}), **JAVA)
         assert "=auto" not in wait_until("the cancels are reported", lambda: misplaced(node, "t"), WAIT_S, 0.2)
         assert "a producer has sent" in node.ctl("pull", "status").stdout
-        assert "unread cancels in t can miss" in node.ctl("pull", "stop").stderr
+        assert not node.ctl("pull", "stop", "--force").returncode
         assert refused(node.kafka, "t", named({AFTER: "1h"}, "new "), **JAVA)
         assert "held records with schedule keys" in node.ctl("topic", "grow", "t", "7").stderr
 

@@ -46,7 +46,7 @@ def test_a_topic_debounces_the_records_of_producers_only(cluster: Cluster, name:
     expected = ["a2", "c1", "long2", "no key", "no key"]
     wait_until("only the committed changes have acted", lambda: held_values(cluster, name) == expected, WAIT_S, 0.1)
     rows(cluster, "schedule", "fire", "-t", name, "-s", f"sha256:{hashlib.sha256(LONG.encode()).hexdigest()}")
-    delivered = [(b"d", b"at once"), (LONG.encode(), b"long2")]
+    delivered = [(b"d", b"at once"), (b"b", None), (LONG.encode(), b"long2")]
     wait_until("the record is delivered", lambda: stored(cluster, name) == delivered, WAIT_S, 0.1)
 
     create_topic(cluster.bootstrap, target := f"{name}-target", config=DEBOUNCING)

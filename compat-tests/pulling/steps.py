@@ -21,6 +21,7 @@ from harness.needs import need_kafka
 from harness.node import Node
 from harness.waiting import WAIT_S, wait_until
 
+OWN_WORKER = ("--reset", "external-worker")
 # A second listener with logins, which end after two seconds.
 WITH_LOGINS = (
     "listeners=PLAINTEXT://{plain},CONTROLLER://{controller},SASL_PLAINTEXT://{secured}", "advertised.listeners=PLAINTEXT://{plain},SASL_PLAINTEXT://{secured}",
@@ -97,7 +98,7 @@ class Job:
 
     def stop(self) -> None:
         worker = wait_until("the job has a worker", lambda: self.status().get("worker_process_id"), WAIT_S, 0.1)
-        self.ctl("stop")
+        self.ctl("stop", "--force")
         # A zombie has no program.
         wait_until("the worker has ended", lambda: not os.path.exists(f"/proc/{worker}/exe"), WAIT_S, 0.1)
 
@@ -110,7 +111,7 @@ class Job:
         self.stop()
         self.start("--external-worker")
         wait_until("the state is replaced", lambda: self.rpc("SavePullState", version=(self.rpc("GetPullState") or {}).get("version", 0), value=state["value"]) is not None, WAIT_S)
-        self.start("--replace").caught_up()
+        self.start("--replace", *OWN_WORKER).caught_up()
         wait_until("records are repeated", lambda: self.status().get("records"), WAIT_S, 0.2)
 
     def worker(self) -> subprocess.Popen[bytes]:

@@ -22,7 +22,7 @@ from harness.waiting import WAIT_S, now_ms, wait_until
 from held_records.test_copies import AFTER, CANCEL, ID, KEY, LATER, held
 
 from . import stored_job
-from .steps import Job, Kafka
+from .steps import OWN_WORKER, Job, Kafka
 
 YEARLY = {"chronos-repeat": "0 9 1 1 *"}
 AGAIN = ("--start", "earliest", "--overdue", "deliver")
@@ -89,7 +89,8 @@ def a_delay_never_counts_from_the_producers_timestamp(node: Node, kafka: str) ->
 def nothing_circles(node: Node, kafka: str) -> None:
     job = Job(node, kafka, "circle")
     job.send({"before the job": {}})
-    job.start().send({"circling": {"chronos-target-topic": job.inbox}, "straight": {"chronos-target-topic": job.topic}})
+    assert "--start" in node.ctl(*job.words).stderr
+    job.start("--start", "latest").send({"circling": {"chronos-target-topic": job.inbox}, "straight": {"chronos-target-topic": job.topic}})
     job.expect("straight")
     assert "chronos-target-topic" not in dict(next(iter(read_all(kafka, job.topic).values())).headers()), "a copy of it would be routed again"
     wait_until("the dead letter", lambda: read_all(kafka, "dlq.circle.back"), WAIT_S)
@@ -100,12 +101,13 @@ def nothing_circles(node: Node, kafka: str) -> None:
     job.expect("straight", "retried")
 
 
-def a_record_that_is_too_large_for_the_way_back_stops_nothing(node: Node, kafka: str) -> None:
+def a_record_that_is_too_large_for_the_way_back_waits_for_the_operator(node: Node, kafka: str) -> None:
     job = Job(node, kafka, "large", config={"max.message.bytes": "5000000"}).start()
     job.send({"a": {}, os.urandom(2_000_000).hex(): {}, "b": {}})
-    job.expect("a", "b")
-    [letter] = read_all(kafka, "dlq.large.back").values()
-    assert (letter.value(), header(letter, "chronos-forward-offset")) == (None, "1")
+    job.waits_for("chronosctl topic trim large -p 0 --before 2")
+    job.expect("a")
+    ctl(node, "topic", "trim", "large", "-p", 0, "--before", 2)
+    wait_until("the partition continues", lambda: sorted(job.returned()) == ["a", "b"], 2 * WAIT_S, 0.2)
 
 
 def a_late_worker_skips_nothing_unasked(node: Node, kafka: str) -> None:
@@ -115,7 +117,7 @@ def a_late_worker_skips_nothing_unasked(node: Node, kafka: str) -> None:
     job.waits_for("to earliest to pull them")
     worker.terminate()
     worker.wait(WAIT_S)
-    job.start("--replace", *AGAIN).expect("old")
+    job.start("--replace", *OWN_WORKER, *AGAIN).expect("old")
 
 
 def a_damaged_batch_stops_only_its_partition(node: Node, kafka: Kafka) -> None:
@@ -139,7 +141,7 @@ def old_schedules_of_etf1_are_dropped(node: Node, kafka: str) -> None:
     past, future = ({"scheduler-epoch": str(now_ms() // 1000 + seconds)} for seconds in (-60, 3600))
     for key, records in {"a": {"old": past}, "b": {"kept": future}, "c": {"moved": future, "sent": past}, "d": {"deleted": future, None: {}}}.items():
         job.send(records, key=key)
-    options = ("--key-is-schedule-key", "--start", "earliest", "--overdue", "drop")
+    options = ("--key-is-schedule-key", "--tombstones", "drop", "--start", "earliest", "--overdue", "drop")
     job.start(*options).send({"new": past}, key="e")
     job.expect("new")
     job.send({"next": future}, key="e")
@@ -151,6 +153,7 @@ def a_repeated_start_skips_nothing(node: Node, kafka: str) -> None:
     job = Job(node, kafka, "repeated").start("--start", "latest")
     job.ctl("pause")
     job.send({"paused": {}, "bad": {AFTER: "soon"}})
+    assert "--force" in node.ctl("pull", "stop", job.inbox).stderr
     job.start("--start", "latest", "--replace", "-c", "client.id=other").stop()
     job.send({"stopped": {}})
     job.start("--start", "latest")
@@ -171,7 +174,7 @@ def mistakes_are_refused_and_leave_no_job(node: Node, kafka: str) -> None:
     }.items():
         done = node.ctl("pull", "start", job.inbox, "--job", "wrong", "--from", *words.split())
         assert done.returncode and why in done.stderr and not node.rows("pull", "status", "wrong"), done.stderr
-    assert "needs the job" in node.ctl("forward", "stop", "mistakes.back").stderr
+    assert "needs the job" in node.ctl("forward", "stop", "mistakes.back", "--force").stderr
 
 
 @pytest.mark.slow
@@ -180,7 +183,7 @@ def test_each_record_takes_effect_once(node: Node, scratch: Path) -> None:
         for case in (
             only_a_committed_cancel_acts, bad_and_ended_records_are_read_twice, schedules_follow_the_partitioner_of_librdkafka,
             a_delay_never_counts_from_the_producers_timestamp, nothing_circles, old_schedules_of_etf1_are_dropped, a_repeated_start_skips_nothing, mistakes_are_refused_and_leave_no_job,
-            a_record_that_is_too_large_for_the_way_back_stops_nothing, a_late_worker_skips_nothing_unasked,
+            a_record_that_is_too_large_for_the_way_back_waits_for_the_operator, a_late_worker_skips_nothing_unasked,
         ):
             case(node, kafka.address)
         a_damaged_batch_stops_only_its_partition(node, kafka)
@@ -244,7 +247,7 @@ def test_a_job_follows_clean_and_unclean_elections(node: Node, scratch: Path, mo
         send("cde")
         expect("busy", "abcde")
         # This job has pulled nothing when the records before its start are lost.
-        ctl(node, "pull", "start", "quiet", "--from", first.address)
+        ctl(node, "pull", "start", "quiet", "--from", first.address, "--start", "latest")
         ctl(node, "pull", "stop", "quiet")
         third.kill()
         second.start()

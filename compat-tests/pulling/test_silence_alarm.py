@@ -47,8 +47,8 @@ def test_ten_silent_devices_raise_ten_alarms_although_the_job_was_killed(node: N
     with Kafka(scratch) as kafka, ThreadPoolExecutor() as pool, ExitStack() as cleanup:
         killed = Job(node, kafka.address, "killed", PARTITIONS)
         late = Job(node, kafka.address, "late", PARTITIONS, {"message.timestamp.type": "LogAppendTime"})
-        create_topic(node.kafka, late.topic, PARTITIONS, {"chronos.deliver.after.ms": str(SILENCE_MS), "chronos.key.is.schedule.key": "true"})
-        killed.start("--after", f"{SILENCE_MS}ms", "--key-is-schedule-key", "--external-worker")
+        create_topic(node.kafka, late.topic, PARTITIONS, {"chronos.deliver.after.ms": str(SILENCE_MS), "chronos.key.is.schedule.key": "true", "chronos.tombstones": "drop"})
+        killed.start("--after", f"{SILENCE_MS}ms", "--key-is-schedule-key", "--tombstones", "drop", "--external-worker")
         cleanup.callback((worker := killed.worker()).kill)
         wait_until("the way back is defined", lambda: node.rows("forward", "status", "killed.back"), WAIT_S, 0.2)
         cleanup.callback(subprocess.Popen([chronosctl(), "-b", node.kafka, "--admin", node.grpc, "forward", "run", "--job", "killed.back"]).kill)

@@ -21,7 +21,7 @@ from harness.probes import health
 from harness.waiting import WAIT_S, now_ms, wait_until
 from held_records.test_copies import AFTER, CANCEL, KEY, LATER, held
 
-from .steps import WITH_LOGINS, Job, Kafka, login
+from .steps import OWN_WORKER, WITH_LOGINS, Job, Kafka, login
 
 NO_NEW_TOPICS = "auto.create.topics.enable=false"
 LARGE = "x" * 3_000
@@ -101,7 +101,7 @@ def a_redrive_that_was_interrupted_before_the_window_asks_first(node: Node, kafk
     stored = job.rpc("GetPullState") or {}
     state = json.dumps(json.loads(stored["value"]) | {"redriven_since": 1})
     assert job.rpc("SavePullState", version=stored["version"], value=state) is not None
-    job.start("--replace")
+    job.start("--replace", *OWN_WORKER)
     assert "repeat the redrive to accept duplicates" in node.ctl("pull", "redrive", job.inbox).stderr
     ctl(node, "pull", "redrive", job.inbox)
     job.expect(LARGE)
@@ -135,7 +135,7 @@ def a_late_topic_and_old_timestamps_cost_no_record(node: Node, kafka: str) -> No
 
 def a_change_of_mode_repeats_nothing_and_a_seek_does(node: Node, kafka: str) -> None:
     job, sent = new_job(node, kafka, "mode").start(), []
-    for value, options in ("a", ["--at-least-once"]), ("b", []), ("c", []):
+    for value, options in ("a", ["--at-least-once"]), ("b", ["--reset", "at-least-once"]), ("c", []):
         job.send({value: {}})
         job.expect(*(sent := [*sent, value]))
         job.start("--replace", *options)
@@ -297,10 +297,10 @@ def test_reminders_return_once_through_the_changes_of_three_brokers(cluster: Clu
         create_topic(first.address, "copy.t", 3)
         send(1)
         change_password(job, first, password, "second")
-        for step, mode in (2, ["--at-least-once"]), (3, []):
+        for step, mode in (2, ["--at-least-once"]), (3, ["--reset", "at-least-once"]):
             wait_until("both directions work", lambda: not (status := job.status())["problem"] and not status["back"]["problem"], 2 * WAIT_S, 0.2)
             send(step)
-            job.start("--prefix", "copy.", "--replace", *mode)
+            job.start("--replace", *mode)
         send(4)
         job.caught_up()
         os.kill(job.status()["back"]["worker_process_id"], 9)

@@ -301,14 +301,14 @@ def test_a_dead_letter_names_its_source_and_has_renamed_headers(cluster: Cluster
 
 
 @pytest.mark.shares_cluster
-def test_only_a_dead_letter_above_the_segment_size_loses_its_value(cluster: Cluster, name: str) -> None:
+def test_only_a_dead_letter_above_the_segment_size_waits(cluster: Cluster, name: str) -> None:
     worker = with_target(begin(cluster, name, **{"max.message.bytes": "2000000"}), **{"max.message.bytes": "1000", "segment.bytes": str(1 << 20)})
     accept(worker, FIRST)
     values = [random.randbytes(size) for size in (900_000, 1_100_000, 1)]
     answer(worker, send_all(cluster.bootstrap, name, values, timeout_s=WAIT_S, **{"message.max.bytes": 2_000_000}), REJECT)
-    letters = expect_letters(worker, [4, 5, 6])
-    assert [letter.value() for letter in letters] == [values[0], None, values[2]]
-    assert "segment.bytes" in header(letters[1], "__dlq.errors.message")
+    wait_until("the letter waits", lambda: "segment.bytes" in failures(worker).get("problem", ""), WAIT_S, 0.2)
+    cluster.nodes[0].ctl("topic", "alter", f"dlq.{name}", "--reset", "segment.bytes").check_returncode()
+    assert [letter.value() for letter in expect_letters(worker, [4, 5, 6])] == values
 
 
 @pytest.mark.shares_cluster

@@ -224,8 +224,9 @@ def test_a_small_record_before_one_above_the_limit_loses_no_try(cluster: Cluster
 
 
 @pytest.mark.shares_cluster
-def test_a_new_group_gets_the_records_after_the_first_response(cluster: Cluster, name: str) -> None:
+def test_a_group_that_begins_at_the_end_gets_the_records_after_the_first_response(cluster: Cluster, name: str) -> None:
     begin(cluster, name, "60s", ["old"])
+    cluster.nodes[1].ctl("group", "setup", "new", "--from", "latest").check_returncode()
     with subscribe(cluster.nodes[1], name, groupId="new") as stream:
         wait_until("the first response", stream.lines, WAIT_S, 0.001)
         send_all(cluster.bootstrap, name, ["new"], 0, WAIT_S)

@@ -48,7 +48,7 @@ dedup forget | topic named partition dry-run | | t 1
 dedup stats | topic | |
 replay stream | topic partition from to appended-from appended-to offsets key header message-id limit speed merged wait include-pending resume | include-pending+wait | t
 replay estimate | topic partition from to appended-from appended-to offsets key header message-id | | t
-replay start | topic partition from to appended-from appended-to offsets key header message-id into job by-key by-number keep-chronos-headers remove-header set-header new-timestamps records-per-second bytes-per-second speed deliver-from deliver-speed watch | | t --into u
+replay start | topic partition from to appended-from appended-to offsets key header message-id into job by-key by-number keep-chronos-headers remove-header set-header new-timestamps records-per-second bytes-per-second speed deliver-from deliver-speed watch | by-key+by-number | t --into u
 replay list | | |
 replay get | job | | j
 replay watch | job | | j

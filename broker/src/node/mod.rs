@@ -111,16 +111,12 @@ impl Node {
         let stopped = CancellationToken::new();
         // A start that fails stops its tasks, too.
         let shutdown = stopped.clone().drop_guard();
-        let clock = clock(for_tests.as_deref());
+        let clock = clock(for_tests.as_deref(), data_dir.path());
         let (ports, opened, member) =
             serve::open_with_ports(&live, &listeners, (&data_dir, &clock), waits_for, &stopped)
                 .await?;
         let clock = membership::node_clock(member.as_ref(), clock);
-        // The clients of groups and transactions must outlast a step of a test's clock.
-        let unmoved_clock = match for_tests {
-            Some(_) => Arc::new(SystemClock),
-            None => Arc::clone(&clock),
-        };
+        let unmoved_clock = unmoved(&clock, for_tests.as_deref());
         let at = ports.addresses()?;
         let Opened {
             metrics,
@@ -266,10 +262,20 @@ fn open_folder(config: &Config, is_for_tests: bool) -> anyhow::Result<Arc<DataDi
 }
 
 /// Returns the clock of a node that runs alone.
-fn clock(for_tests: Option<&ForTests>) -> Arc<dyn Clock> {
+fn clock(for_tests: Option<&ForTests>, folder: &std::path::Path) -> Arc<dyn Clock> {
+    if let Some(for_tests) = for_tests {
+        return Arc::<scheduler::ShiftedClock>::clone(&for_tests.clock);
+    }
+    let clock = cluster::single_clock::SingleClock::default();
+    clock.keep_steps_in(folder);
+    Arc::new(clock)
+}
+
+/// Returns the clock of groups and transactions, whose clients must outlast a step of a test's clock.
+fn unmoved(clock: &Arc<dyn Clock>, for_tests: Option<&ForTests>) -> Arc<dyn Clock> {
     match for_tests {
-        Some(for_tests) => Arc::<scheduler::ShiftedClock>::clone(&for_tests.clock),
-        None => Arc::new(cluster::single_clock::SingleClock::default()),
+        Some(_) => Arc::new(SystemClock),
+        None => Arc::clone(clock),
     }
 }
 

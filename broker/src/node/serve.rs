@@ -51,6 +51,7 @@ pub(super) async fn open_with_ports(
     let report = membership::report_start(&waits_for, listeners, &http, &grpc)?;
     let member =
         membership::listen(&config, settings, listeners, &kafka_at, waits_for, stopped).await?;
+    member.clock().alone().keep_steps_in(data_dir.path());
     let clock = membership::node_clock(Some(&member), Arc::clone(clock));
     let opened = open::open(live, (data_dir, &clock), &kafka_at, Some(&member)).await?;
     drop(report);

@@ -42,11 +42,7 @@ impl Shared {
     pub(super) async fn register(&self, clients: &ClientAddress) -> anyhow::Result<()> {
         let settings = ComparedSettings::of(&self.config);
         let format = Level(self.data_dir.format());
-        let seeds = self
-            .config
-            .cluster
-            .as_ref()
-            .map_or(0, |cluster| cluster.seeds.len());
+        let seeds = (self.config.get().cluster.as_ref()).map_or(0, |cluster| cluster.seeds.len());
         let chosen = (self.member).choose_first_level(format, settings.shared.clone(), seeds);
         chosen
             .await

@@ -83,8 +83,20 @@ fn problems(node: &Broker) -> Vec<(String, String)> {
 async fn an_operator_replicates_topics_and_stops_nodes() {
     let mut cluster = grown().await;
     let (first, other) = (&cluster.brokers[0], &cluster.brokers[2]);
+    // The cluster replicates the topic once, and never against an operator.
+    tool::eventually(TIMEOUT, || {
+        let described = ctl::rows(other, &["topic", "describe", TOPIC])?;
+        let in_sync = described
+            .iter()
+            .find_map(|row| row["partitions"][0]["isr"].as_array());
+        anyhow::ensure!(in_sync.map(Vec::len) == Some(3), "{described:?}");
+        Ok(())
+    })
+    .await
+    .unwrap();
+    let shrink = ["cluster", "move", "old-0", "--to", "1", "--fewer-replicas"];
+    ctl::text(first, &shrink).unwrap();
     let one_replica = ("ONE_REPLICA".to_owned(), TOPIC.to_owned());
-    // The nodes that join take part a moment later.
     tool::eventually(TIMEOUT, || {
         let (states, found) = (nodes(other, "state"), problems(other));
         anyhow::ensure!(states == ["alive"; 3], "{states:?}");

@@ -94,7 +94,7 @@ async fn the_start_of_a_job_tells_what_is_wrong() -> anyhow::Result<()> {
     ensure!(started.contains("Connection refused"), "{started}");
     let again = ctl::refused(&node, &[&start[..], &["--all-records"]].concat())?;
     ensure!(again.contains("JOB_EXISTS"), "{again}");
-    ctl::text(&node, &["forward", "stop"])?;
+    ctl::text(&node, &["forward", "stop", "--force"])?;
 
     // The worker explains a missing file, and continues when it is there.
     let file = node.scratch().join("password");

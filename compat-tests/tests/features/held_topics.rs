@@ -188,7 +188,7 @@ async fn a_recreated_topic_gets_no_old_held_records() {
             .await
             .unwrap();
     }
-    client::delete_topic(&broker.kafka, "again").await.unwrap();
+    ctl::text(&broker, &["topic", "delete", "again", "--with-held"]).unwrap();
     let partitions = broker.data_dir().join("1/partitions");
     tool::eventually(TIMEOUT, || {
         // The folder is moved here before it is deleted.

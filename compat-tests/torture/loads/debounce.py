@@ -19,7 +19,7 @@ class Debounce(Timers):
     STEPS = {"change": 5, "delete": 1}
 
     def start(self) -> None:
-        self.create(self.name, {"chronos.deliver.after.ms": str(DELAY_MS), "chronos.key.is.schedule.key": "true"}, PARTITIONS)
+        self.create(self.name, {"chronos.deliver.after.ms": str(DELAY_MS), "chronos.key.is.schedule.key": "true", "chronos.tombstones": "drop"}, PARTITIONS)
         self.start_model(self.new_producer())
 
     def new_producer(self) -> Producer:

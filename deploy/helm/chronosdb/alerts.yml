@@ -36,7 +36,7 @@ groups:
       # Covers the reasons without an alert of their own, and damage that no other alert shows, such as a disk that keeps failing.
       - alert: ChronosDegraded
         expr: >-
-          max without (instance) (chronos_health_problems{reason=~"CLOCK_DIFFERS|COPIES_DROPPED|HELD_TWICE|KEYS_MISPLACED|LINK_BLOCKED|ONE_REPLICA|SAME_ADDRESS|SAME_RACK|SETTINGS_DIFFER|SET_ASIDE|TOO_SLOW|TWO_REPLICAS|UPGRADE_NOT_FINISHED"}) > 0
+          max without (instance) (chronos_health_problems{reason=~"CLOCK_DIFFERS|COPIES_DROPPED|HELD_TWICE|KEYS_MISPLACED|LINK_BLOCKED|ONE_REPLICA|RECORDS_GIVEN_UP|SAME_ADDRESS|SAME_RACK|SETTINGS_DIFFER|SET_ASIDE|TOO_SLOW|TWO_REPLICAS|UPGRADE_NOT_FINISHED"}) > 0
           or (max without (instance) (chronos_health_problems{reason="DAMAGED"}) > 0
           unless ignoring (instance, reason) chronos_log_damaged_places + chronos_cluster_replicas_repairing > 0)
         for: 15m
@@ -412,7 +412,7 @@ groups:
         labels: { severity: warn }
         annotations:
           summary: "dead letters of a share group cannot be written"
-          description: "`chronosctl group describe` shows why. Fix the cause before retention removes the waiting records. docs/troubleshooting.md#chronosdeadletterswait"
+          description: "`chronosctl group describe` shows why. The records wait until you have fixed the cause. docs/troubleshooting.md#chronosdeadletterswait"
       - alert: ChronosShareGroupFull
         expr: chronos_share_full_partitions > 0
         for: 5m
@@ -420,6 +420,13 @@ groups:
         annotations:
           summary: "a share group gets no new records, because too many wait for a retry, for their key or for the dead-letter topic"
           description: "Find out why its records fail, or raise chronos.share.parked.max. docs/troubleshooting.md#chronossharegroupfull"
+      - alert: ChronosRetentionHeldBack
+        expr: sum without (instance) (chronos_retention_held_back_bytes) > 0
+        for: 1h
+        labels: { severity: warn }
+        annotations:
+          summary: "retention of {{ $labels.topic }} keeps {{ $labels.work }}"
+          description: "Finish that work, or discard it with `{{ $labels.command }}`. docs/troubleshooting.md#chronosretentionheldback"
       - alert: ChronosShareGroupStalls
         expr: chronos_share_oldest_unfinished_age_seconds > 3600
         for: 5m

@@ -47,7 +47,7 @@ impl TimerStore {
             self.memtable.remove(&entry.key);
         }
         if entry.place.moved {
-            self.moved.newest.remove(&entry.key.id);
+            self.moved.remove(&entry.key.id);
         }
         self.done = self.done.max(Some(entry.key));
         self.count_removed(entry.key, entry.place);

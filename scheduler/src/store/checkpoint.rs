@@ -51,7 +51,7 @@ impl TimerStore {
     /// goes.
     pub fn capture(&mut self, now: TimestampMs, marks: Marks) -> Result<Checkpoint, StoreError> {
         self.flush(now)?;
-        let runs = self.runs.iter().chain(&self.moved.runs);
+        let runs = self.runs.iter().chain(&self.moved_runs);
         let runs: Vec<_> = runs.map(|run| run.info.clone()).collect();
         let live: HashSet<FileName> = runs.iter().map(|run| run.file).collect();
         let obsolete = &mut self.obsolete;
@@ -72,12 +72,7 @@ impl TimerStore {
             pending: self.pending,
             pending_bytes: self.pending_bytes,
             bookkeeping: self.bookkeeping,
-            moved: self
-                .moved
-                .newest
-                .iter()
-                .map(|(id, due)| (*id, *due))
-                .collect(),
+            moved: self.moved.iter().map(|(id, due)| (*id, *due)).collect(),
             runs,
         };
         self.changes = 0;

@@ -26,11 +26,11 @@ mod snapshot;
 mod span;
 
 use std::{
-    collections::{BTreeMap, BTreeSet, HashSet, VecDeque},
+    collections::{BTreeMap, BTreeSet, HashMap, HashSet, VecDeque},
     io,
 };
 
-use common::units::{DueTime, Offset};
+use common::units::{DueTime, Offset, ScheduleId};
 use thiserror::Error;
 
 pub use self::{
@@ -44,7 +44,6 @@ pub use self::{
 use self::{
     files::SpanFile,
     merge::Merge,
-    moved::MovedTimes,
     run::Run,
     snapshot::View,
     span::{FileName, Span},
@@ -109,7 +108,10 @@ pub struct TimerStore {
     /// The next timers of the runs behind `done`, read ahead.
     ahead: VecDeque<(TimerKey, HoldPlace)>,
     merge: Option<Merge>,
-    moved: MovedTimes,
+    /// The newest due times of moved records.
+    moved: HashMap<ScheduleId, DueTime>,
+    /// The runs with the other ones. The newest is the last.
+    moved_runs: Vec<Run>,
     pending: u64,
     pending_bytes: u64,
     /// The number and the size of those timers that are [bookkeeping](crate::BOOKKEEPING).
@@ -123,7 +125,7 @@ impl TimerStore {
         self.changes += 1;
         self.pending += 1;
         if entry.place.moved {
-            self.moved.newest.insert(entry.key.id, entry.key.due);
+            self.moved.insert(entry.key.id, entry.key.due);
         }
         // Otherwise an older timer that was read ahead would be returned after the one in memory.
         self.remove_from_ahead(entry.key);
@@ -155,7 +157,7 @@ impl TimerStore {
         self.changes += 1;
         self.sort_new_timers();
         self.count_removed(key, place);
-        self.moved.newest.remove(&key.id);
+        self.moved.remove(&key.id);
         self.remove_from_ahead(key);
         let was_in_memory = self.memtable.remove(&key).is_some();
         if !was_in_memory
@@ -247,11 +249,11 @@ impl TimerStore {
     /// Changes the place of a held record that was copied forward.
     pub fn relocate(&mut self, entry: TimerEntry, to: HoldPlace) {
         let id = entry.key.id;
-        let has_written_time = entry.place.moved && !self.moved.newest.contains_key(&id);
+        let has_written_time = entry.place.moved && !self.moved.contains_key(&id);
         self.remove(entry);
         self.insert(TimerEntry { place: to, ..entry });
         if has_written_time {
-            self.moved.newest.remove(&id);
+            self.moved.remove(&id);
         }
     }
 

@@ -10,14 +10,6 @@ use common::units::{DueTime, Offset, ScheduleId};
 use super::{HoldPlace, StoreError, TimerStore, run::Run, span::Span};
 use crate::timer_key::TimerKey;
 
-/// The due times of moved records.
-#[derive(Debug, Default)]
-pub(super) struct MovedTimes {
-    pub(super) newest: HashMap<ScheduleId, DueTime>,
-    /// The newest run is the last.
-    pub(super) runs: Vec<Run>,
-}
-
 fn key_of(id: ScheduleId) -> TimerKey {
     TimerKey {
         id,
@@ -29,10 +21,10 @@ impl TimerStore {
     /// Returns the due time of a held record if that was moved, and else `None`. For a settled record, returns `None` or an earlier answer.
     /// May read from the disk.
     pub fn moved_to(&self, id: ScheduleId) -> Result<Option<DueTime>, StoreError> {
-        if let Some(due) = self.moved.newest.get(&id) {
+        if let Some(due) = self.moved.get(&id) {
             return Ok(Some(*due));
         }
-        for run in self.moved.runs.iter().rev() {
+        for run in self.moved_runs.iter().rev() {
             if run.info.may_have(key_of(id), None)
                 && let Some(Some(place)) = run.get(key_of(id))?
             {
@@ -44,19 +36,30 @@ impl TimerStore {
 
     /// Drops the runs that are not needed any more, and writes the due times in memory if there are many.
     pub(super) fn flush_moved(&mut self) -> Result<(), StoreError> {
-        if !self.moved.runs.is_empty() {
-            let first = self.next_due()?.unwrap_or(DueTime(i64::MAX));
-            (self.moved.runs).retain(|run| run.info.file.span.start >= first.0);
+        match self.drop_moved_runs() {
+            // The reader that needs the damaged timers builds the store again.
+            Err(StoreError::Damaged) => {}
+            dropped => dropped?,
         }
-        // Records that are moved again and again, or cancelled long before their time, would let the runs grow without limit.
-        if self.moved.runs.len() > 2 * self.len().div_ceil(self.options.moved_max) {
-            return self.rewrite_moved();
-        }
-        if self.moved.newest.len() >= self.options.moved_max {
-            let times = self.moved.newest.iter().map(|(id, due)| (*id, *due));
+        if self.moved.len() >= self.options.moved_max {
+            let times = self.moved.iter().map(|(id, due)| (*id, *due));
             let run = self.write_moved(times.collect())?;
-            self.moved.runs.extend(run);
-            self.moved.newest = HashMap::new();
+            self.moved_runs.extend(run);
+            self.moved = HashMap::new();
+        }
+        Ok(())
+    }
+
+    fn drop_moved_runs(&mut self) -> Result<(), StoreError> {
+        if self.moved_runs.is_empty() {
+            return Ok(());
+        }
+        let first = self.next_due()?.unwrap_or(DueTime(i64::MAX));
+        self.moved_runs
+            .retain(|run| run.info.file.span.start >= first.0);
+        // Records that are moved again and again, or cancelled long before their time, would let the runs grow without limit.
+        if self.moved_runs.len() > 2 * self.len().div_ceil(self.options.moved_max) {
+            self.rewrite_moved()?;
         }
         Ok(())
     }
@@ -74,10 +77,8 @@ impl TimerStore {
             written.is_ok()
         })?;
         written?;
-        self.moved = MovedTimes {
-            newest: times.into_iter().collect(),
-            runs,
-        };
+        self.moved = times.into_iter().collect();
+        self.moved_runs = runs;
         Ok(())
     }
 

@@ -1,7 +1,7 @@
 //! Creates an empty timer store, or opens one from its last checkpoint.
 
 use std::{
-    collections::{BTreeMap, BTreeSet, HashSet, VecDeque},
+    collections::{BTreeMap, BTreeSet, HashMap, HashSet, VecDeque},
     sync::Arc,
 };
 
@@ -12,7 +12,6 @@ use super::{
     StoreError, StoreOptions, TimerStore,
     files::{SpanFile, remove_runs},
     manifest::{MANIFEST, Manifest, Marks},
-    moved::MovedTimes,
     run::Run,
     run_places::next_generation,
     span::FileName,
@@ -69,7 +68,7 @@ impl TimerStore {
         store.pending = manifest.pending;
         store.pending_bytes = manifest.pending_bytes;
         store.bookkeeping = manifest.bookkeeping;
-        store.moved.newest = manifest.moved.into_iter().collect();
+        store.moved = manifest.moved.into_iter().collect();
         for info in manifest.runs {
             let FileName { span, number } = info.file;
             let path = info.file.path(&store.options.dir);
@@ -95,7 +94,7 @@ impl TimerStore {
             if let Some(span) = store.files.get_mut(&span) {
                 span.len = span.len.max(info.end());
                 let runs = if info.file.span.is_of_moved() {
-                    &mut store.moved.runs
+                    &mut store.moved_runs
                 } else {
                     &mut store.runs
                 };
@@ -129,7 +128,8 @@ impl TimerStore {
             done: None,
             ahead: VecDeque::new(),
             merge: None,
-            moved: MovedTimes::default(),
+            moved: HashMap::new(),
+            moved_runs: Vec::new(),
             pending: 0,
             pending_bytes: 0,
             bookkeeping: (0, 0),

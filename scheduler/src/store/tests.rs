@@ -7,7 +7,7 @@ use std::{
     sync::Arc,
 };
 
-use common::units::{ScheduleId, TimestampMs};
+use common::units::TimestampMs;
 use proptest::prelude::*;
 use storage::disk::{Disk, crash::CrashDisk};
 
@@ -180,7 +180,7 @@ fn the_due_times_of_moved_records_leave_the_memory_and_their_files_do_not_pile_u
             if store.is_full() {
                 store.flush(TimestampMs(NOW)).unwrap();
             }
-            assert!(store.moved.newest.len() <= 12 && store.moved.runs.len() <= 101);
+            assert!(store.moved.len() <= 12 && store.moved_runs.len() <= 101);
         }
         let checkpoint = store.capture(TimestampMs(NOW), Marks::default()).unwrap();
         checkpoint.write().unwrap();

@@ -77,6 +77,15 @@ pub(crate) async fn stop(
 ) -> anyhow::Result<ExitCode> {
     let mut job = find(&mut client, direction, job).await?;
     if !force {
+        if let Some(pull) =
+            pull_options(&job).filter(|pull| pull.after_ms > 0 && pull.key_is_schedule_key)
+        {
+            bail!(
+                "without the job {}, no key of {} gets a newer record, so each held one is delivered, for example as a false alarm; pause the job, or add --force",
+                job.job_id,
+                pull.topic
+            );
+        }
         let is_catching_up = |job: &pb::ForwardJob| {
             let is_running = job.state() == pb::ForwardJobState::Running && job.problem.is_empty();
             is_running && backlog(job).is_some()

@@ -10,7 +10,7 @@ use security::{client_settings::is_secret, secret::is_reference};
 
 /// The options with which `start` changes a job.
 #[derive(Debug, Args)]
-pub struct ReplaceArgs {
+pub(crate) struct ReplaceArgs {
     /// Change an existing job; it keeps the options that you do not name
     #[arg(long)]
     pub(crate) replace: bool,

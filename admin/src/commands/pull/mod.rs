@@ -34,7 +34,7 @@ const HEALTH_TIMEOUT: Duration = Duration::from_secs(3);
 #[derive(Debug, Subcommand)]
 pub enum PullCommand {
     /// Start a job: the node copies each record of a topic of another Kafka cluster once, and acts on its chronos- headers
-    Start(StartArgs),
+    Start(Box<StartArgs>),
     /// Show the progress and the problems of jobs
     Status {
         /// The job's name; shows its partitions, too [default: all jobs]
@@ -105,7 +105,7 @@ pub(in crate::commands) async fn run(
         }
         PullCommand::Start(args) => {
             let from = args.check()?;
-            let job = start::run(args, from, &mut connect().await?, format).await?;
+            let job = start::run(*args, from, &mut connect().await?, format).await?;
             job.pull
                 .iter()
                 .flat_map(|pull| &pull.warnings)

@@ -248,6 +248,44 @@ async fn end_of_trim(
     Ok(end)
 }
 
+async fn trim(
+    client: &mut TopicServiceClient<Channel>,
+    format: Format,
+    mut request: pb::TruncatePartitionRequest,
+) -> anyhow::Result<()> {
+    let pb::TruncatePartitionRequest {
+        topic: name,
+        partition,
+        before_offset: before,
+        dry_run,
+    } = request.clone();
+    if before.is_none() && !dry_run && confirm::is_possible() {
+        request.before_offset = Some(end_of_trim(client, &request).await?);
+    }
+    let answer = client.truncate_partition(request).await;
+    let answer = answer.map_err(grpc::to_error)?.into_inner();
+    print_discarded(
+        &format!("{name}-{partition}"),
+        &answer.discarded_work,
+        dry_run,
+    );
+    let trimmed = Trimmed {
+        topic: name,
+        partition,
+        start_before: answer.previous_start_offset,
+        start_after: answer.log_start_offset,
+    };
+    output::rows(format, &[trimmed])?;
+    if let Some(before) = before.filter(|before| answer.log_start_offset < *before) {
+        let note = format!(
+            "the start is below {before}: the offsets between have no record that consumers can read"
+        );
+        output::note(format, &note);
+    }
+    was_dry(format, dry_run);
+    Ok(())
+}
+
 /// Runs a command.
 pub(super) async fn run(
     admin: &Endpoint,
@@ -301,36 +339,13 @@ pub(super) async fn run(
             before,
             dry_run,
         } => {
-            let mut request = pb::TruncatePartitionRequest {
-                topic: name.clone(),
+            let request = pb::TruncatePartitionRequest {
+                topic: name,
                 partition,
                 before_offset: before,
                 dry_run,
             };
-            if before.is_none() && !dry_run && confirm::is_possible() {
-                request.before_offset = Some(end_of_trim(&mut client, &request).await?);
-            }
-            let answer = client.truncate_partition(request).await;
-            let answer = answer.map_err(grpc::to_error)?.into_inner();
-            print_discarded(
-                &format!("{name}-{partition}"),
-                &answer.discarded_work,
-                dry_run,
-            );
-            let trimmed = Trimmed {
-                topic: name,
-                partition,
-                start_before: answer.previous_start_offset,
-                start_after: answer.log_start_offset,
-            };
-            output::rows(format, &[trimmed])?;
-            if let Some(before) = before.filter(|before| answer.log_start_offset < *before) {
-                let note = format!(
-                    "the start is below {before}: the offsets between have no record that consumers can read"
-                );
-                output::note(format, &note);
-            }
-            was_dry(format, dry_run);
+            trim(&mut client, format, request).await?;
         }
         TopicChange::Offsets {
             name,

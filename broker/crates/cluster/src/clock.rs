@@ -87,6 +87,11 @@ impl ClusterClock {
         }
     }
 
+    /// Returns the clock that counts while the cluster has no other node.
+    pub fn alone(&self) -> &SingleClock {
+        &self.alone
+    }
+
     /// Returns the most likely time and its bounds; `None` while the cluster has no other node.
     fn time(&self, now: Now) -> Option<(TimestampMs, TimeBounds)> {
         let state = self.state.lock();

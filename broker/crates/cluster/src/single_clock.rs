@@ -1,10 +1,21 @@
 //! The clock of a node that has no other node to compare it with. It compares the machine's clock with its own past instead (ADR 39).
 
+use std::{
+    fs, io,
+    path::{Path, PathBuf},
+    sync::OnceLock,
+};
+
 use common::units::TimestampMs;
 use parking_lot::Mutex;
 use rustix::time::{ClockId, clock_gettime};
 use scheduler::{Agreement, Clock, SystemClock, TimeBounds};
+use serde::{Deserialize, Serialize};
+use storage::{checkpoint, disk::RealDisk};
+use tracing::warn;
 
+/// The file with the steps of the last day. It exists only after such a step.
+const FILE: &str = "clock-steps.json";
 /// A step of up to an hour is believed at once. The second allows for the time between the reads of the two clocks.
 pub const STEP_MS_MAX: i64 = 3_600_000 + 1_000;
 /// The times before and after a larger step are disputed for this long.
@@ -38,7 +49,7 @@ impl Reading {
 }
 
 /// A step of the machine's clock.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Step {
     ahead_ms: i64,
     /// The time since the boot at which the step was first seen.
@@ -53,7 +64,7 @@ struct Time {
     expiry: Option<TimestampMs>,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Serialize, Deserialize)]
 struct Steps {
     /// See [`Reading::booted_at_ms`]; of the last reading that was believed.
     booted_at_ms: i64,
@@ -70,6 +81,21 @@ impl Steps {
             disputed: None,
             recent: Vec::new(),
         }
+    }
+
+    /// Continues the steps of an earlier run of the node, perhaps of an earlier boot. Returns `None` unless the clock shows the day after the last one.
+    fn resumed(mut self, now: Reading) -> Option<Self> {
+        let disputed_ms = self.disputed.map_or(0, |step| step.ahead_ms);
+        let shift_ms =
+            (now.booted_at_ms()).checked_sub(self.booted_at_ms.checked_add(disputed_ms)?)?;
+        for step in self.recent.iter_mut().chain(&mut self.disputed) {
+            step.seen_ms = step.seen_ms.checked_sub(shift_ms)?;
+        }
+        self.booted_at_ms = now.booted_at_ms() - disputed_ms;
+        let last = self.disputed.or(self.recent.last().copied())?;
+        // The two clocks are not read at the same moment.
+        let is_recent = (-1_000..DOUBT_MS).contains(&now.boot_ms.checked_sub(last.seen_ms)?);
+        is_recent.then_some(self)
     }
 
     fn observe(&mut self, now: Reading) -> Time {
@@ -117,19 +143,51 @@ impl Steps {
 
 /// The clock of the machine, whose large steps count only when they last.
 #[derive(Debug)]
-pub struct SingleClock(Mutex<Steps>);
+pub struct SingleClock {
+    steps: Mutex<Steps>,
+    file: OnceLock<PathBuf>,
+}
 
 impl Default for SingleClock {
     fn default() -> Self {
-        Self(Mutex::new(Steps::new(Reading::now())))
+        Self {
+            steps: Mutex::new(Steps::new(Reading::now())),
+            file: OnceLock::new(),
+        }
     }
 }
 
 impl SingleClock {
-    fn time(&self) -> Time {
-        let now = Reading::now();
-        self.0.lock().observe(now)
+    /// Lets large steps outlast a restart, by a file in the node's folder. Without a readable file, the clock is believed. Blocks on the disk.
+    pub fn keep_steps_in(&self, folder: &Path) {
+        let file = self.file.get_or_init(|| folder.join(FILE));
+        let stored = fs::read(file).unwrap_or_default();
+        let stored = serde_json::from_slice::<Steps>(&stored).ok();
+        if let Some(steps) = stored.and_then(|steps| steps.resumed(Reading::now())) {
+            *self.steps.lock() = steps;
+        }
     }
+
+    fn time_at(&self, now: Reading) -> Time {
+        let mut steps = self.steps.lock();
+        let disputed = steps.disputed;
+        let time = steps.observe(now);
+        if steps.disputed != disputed
+            && let Some(file) = self.file.get()
+            && let Err(error) = save(&steps, file)
+        {
+            warn!(file = %file.display(), %error, "cannot note a step of the clock; after a restart, the node believes the clock at once");
+        }
+        time
+    }
+
+    fn time(&self) -> Time {
+        self.time_at(Reading::now())
+    }
+}
+
+fn save(steps: &Steps, file: &Path) -> io::Result<()> {
+    checkpoint::replace(&RealDisk, file, &serde_json::to_vec(steps)?)
 }
 
 impl Clock for SingleClock {
@@ -147,7 +205,7 @@ impl Clock for SingleClock {
 
     fn behind_machine_ms(&self) -> i64 {
         let now = Reading::now();
-        now.wall_ms - self.0.lock().observe(now).bounds.earliest.0
+        now.wall_ms - self.time_at(now).bounds.earliest.0
     }
 }
 
@@ -209,6 +267,21 @@ mod tests {
             assert!(ahead(&mut steps, boot_ms, clock_ahead_ms).2 <= Some(0));
         }
         assert_eq!(ahead(&mut steps, 3 * DISPUTE_MS, 0), (0, 0, Some(0)));
+    }
+
+    #[test]
+    fn a_reboot_forgets_a_step_only_if_the_clock_is_right_again() {
+        let rebooted = |clock_ahead_ms| {
+            let mut steps = started();
+            ahead(&mut steps, 5_000, YEAR_MS);
+            let now = Reading {
+                wall_ms: START_MS + clock_ahead_ms + 60_000,
+                boot_ms: 100,
+            };
+            Some(steps.resumed(now)?.observe(now).bounds.earliest.0 - START_MS)
+        };
+        assert_eq!(rebooted(YEAR_MS), Some(60_000));
+        assert_eq!(rebooted(0), None);
     }
 
     #[test]

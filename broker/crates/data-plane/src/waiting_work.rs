@@ -3,6 +3,7 @@
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use common::units::{Offset, TopicId};
+pub use delivery::GivenUp;
 use metadata::Topic;
 use partition::{Partition, Protection, Protector};
 use tokio::{task::spawn_blocking, time::Instant};

@@ -3,11 +3,10 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use common::units::TopicId;
+use metadata::Image;
 use serde::{Deserialize, Serialize};
 use settings::share_groups::DEAD_LETTER_TOPIC;
 use tokio::time::Instant;
-
-use crate::context::DeliveryContext;
 
 /// A group is reported for this long after its last such record.
 const REPORTED_FOR: Duration = Duration::from_hours(24);
@@ -43,19 +42,15 @@ impl GivenUpCounts {
             self.0.insert(key, Count { records, last_at });
         }
     }
-}
 
-impl DeliveryContext {
     /// Returns the recent counts. Leaves out the groups whose operator has named a dead-letter topic since, or has chosen none with an empty name.
-    pub fn given_up(&self) -> Vec<GivenUp> {
-        let image = self.store.metadata.image();
-        let mut counts = self.given_up.lock();
-        counts.0.retain(|(group, _), count| {
+    pub fn recent(&mut self, image: &Image) -> Vec<GivenUp> {
+        self.0.retain(|(group, _), count| {
             let own = image.group_configs.get(group);
             count.last_at.elapsed() < REPORTED_FOR
                 && own.is_none_or(|own| !own.contains_key(DEAD_LETTER_TOPIC))
         });
-        let all = counts.0.iter().filter_map(|((group, topic), count)| {
+        let all = self.0.iter().filter_map(|((group, topic), count)| {
             Some(GivenUp {
                 group: group.clone(),
                 topic: image.topic_by_id(*topic)?.name.clone(),

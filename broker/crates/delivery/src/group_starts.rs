@@ -8,27 +8,12 @@ use kafka_compat::protocol::error::ResponseError as Kafka;
 use peers::{Kind, Payload};
 use serde::{Deserialize, Serialize};
 
-use crate::{context::DeliveryContext, queries::Query, state::encode};
-
-/// The progress of a group in a partition.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct GroupStart {
-    /// The id of the group. A node of release 0.4.0 leaves it empty, unless dead letters wait.
-    pub(crate) group: String,
-    pub(crate) key: PartitionKey,
-    /// The first unfinished offset.
-    pub(crate) start: i64,
-    pub(crate) has_dead_letters: bool,
-}
-
-/// The groups that a call asks for.
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub(crate) enum WantedGroups {
-    /// The groups that have parked records, or the settings for it. Retention keeps their records.
-    Protected,
-    /// The groups that have read a topic.
-    OfTopic(TopicId),
-}
+use crate::{
+    context::DeliveryContext,
+    known_starts::{GroupStart, WantedGroups},
+    queries::Query,
+    state::encode,
+};
 
 /// The form in which nodes of release 0.4.0 send a protected group.
 #[derive(Debug, Serialize, Deserialize)]

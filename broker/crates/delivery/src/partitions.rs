@@ -9,8 +9,8 @@ use partition::Partition;
 use tokio::{runtime::Handle, time::sleep};
 
 use crate::{
-    context::DeliveryContext, dead_letters::Sender, group_starts::WantedGroups,
-    key_reader::KeyReader, share_partition::SharePartition, window::Holder, writer::Writer,
+    context::DeliveryContext, dead_letters::Sender, key_reader::KeyReader,
+    known_starts::WantedGroups, share_partition::SharePartition, window::Holder, writer::Writer,
 };
 
 /// How often a node looks for dead letters that an earlier leader has not sent.

@@ -14,7 +14,7 @@ use tokio::time::timeout;
 
 use crate::{
     dead_letters::{Letter, LetterRequest},
-    group_starts::WantedGroups,
+    known_starts::WantedGroups,
     reader::Reader,
     sessions::{Claim, Sessions},
     state::{LetterSet, StateStore, encode},

@@ -6,6 +6,7 @@ mod cluster;
 mod damage;
 mod few_replicas;
 mod header_faults;
+mod held_back;
 mod held_twice;
 mod links;
 mod misplaced_keys;
@@ -28,12 +29,12 @@ pub use self::{
     certificates::Certificate,
     cluster::{problems_of_cluster, why_no_leader},
     header_faults::{HeaderFaults, count_set_aside},
+    held_back::HeldBackTopic,
     held_twice::{KeySample, sample_keys},
     links::problems_of_links,
     misplaced_keys::{MisplacedKeys, suggestions},
     reason::{Gravity, Reason},
     refills::FirstSync,
-    waiting_work::HeldBackTopic,
 };
 
 /// The most problems that are reported.

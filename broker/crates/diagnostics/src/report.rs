@@ -105,7 +105,7 @@ pub struct NodeReport {
     /// The expired records that the node keeps in the partitions that it leads.
     pub held_back: Vec<HeldBackTopic>,
     /// The records that share groups have given up without dead letters.
-    pub given_up: Vec<delivery::GivenUp>,
+    pub given_up: Vec<data_plane::waiting_work::GivenUp>,
 }
 
 /// The reports of nodes, or why a node has sent none.
@@ -143,7 +143,7 @@ pub fn own(broker: &Broker) -> NodeReport {
         rates: Some(all.iter().map(|p| p.metrics.rates()).sum()),
         certificates: Certificate::all(broker),
         held_back: HeldBackTopic::all(&all),
-        given_up: broker.shares.context.given_up(),
+        given_up: (broker.shares.context.given_up.lock()).recent(&broker.metadata.image()),
         version: build::VERSION.into(),
         uptime_ms: i64::try_from(broker.metrics.uptime().as_millis()).unwrap_or(i64::MAX),
         resident_bytes: used.resident_bytes,

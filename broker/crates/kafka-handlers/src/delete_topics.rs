@@ -255,6 +255,8 @@ fn refuse_held(topic: &str, count: Result<u64, String>) -> Result<(), Refused> {
     let why = format!(
         "{cause} To delete it with all its held records, run chronosctl topic delete {topic} --with-held."
     );
+    // Before version 5, the response has no message.
+    tracing::info!(topic, why, "the deletion of a topic is refused");
     Err((Kafka::PolicyViolation, why))
 }
 

@@ -66,7 +66,7 @@ pub(super) fn describe(own: &BTreeMap<String, String>, config: &Config) -> Vec<C
 pub(super) fn check(own: &BTreeMap<String, String>, config: &Config) -> Result<(), Refused> {
     let invalid = |why: String| (Kafka::InvalidConfig, why);
     for (name, value) in own.iter().filter(|(name, _)| {
-        ![delivery::DEAD_LETTER_OWNER, settings::share_groups::DELETED].contains(&name.as_str())
+        ![delivery::DEAD_LETTER_OWNER, share_groups::DELETED].contains(&name.as_str())
     }) {
         check_value(name, value, config).map_err(invalid)?;
     }

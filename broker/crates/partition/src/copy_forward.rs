@@ -152,8 +152,7 @@ impl Partition {
         };
         let bytes_max = disk.map_or(u64::MAX, reserve::bytes_for_copies);
         let size = self.held.stored_size();
-        let trimmed_to = Offset(self.trimmed_to.load(Ordering::Relaxed));
-        let overdue = copy_forward::overdue(pinned, trimmed_to, now);
+        let overdue = self.count_overdue(pinned, now, disk);
         if size.with_entries() <= bytes_max
             && (overdue == pinned.len() || copy_forward::is_little(size.with_entries(), pinned))
         {
@@ -192,6 +191,18 @@ impl Partition {
         }
         let last = count.checked_sub(1).and_then(|last| pinned.get(last));
         Ok(last.map(|segment| segment.end))
+    }
+
+    /// Returns how many segments must be emptied now. They wait while an undo keeps them anyway, or while their copies would make the disk low.
+    fn count_overdue(&self, pinned: &[Pinned], now: TimestampMs, disk: Option<DiskSpace>) -> usize {
+        let undoable = self.log.kept_for_undo(now.0).map(|kept| kept.first_hold);
+        let free =
+            pinned.partition_point(|segment| undoable.is_none_or(|hold| segment.end <= hold));
+        let trimmed_to = Offset(self.trimmed_to.load(Ordering::Relaxed));
+        let overdue = copy_forward::overdue(pinned.split_at(free).0, trimmed_to, now);
+        let bytes = overdue.iter().map(|segment| segment.bytes).sum();
+        let has_space = disk.is_none_or(|disk| disk.keeps(reserve::RESERVES_LOW, bytes));
+        if has_space { overdue.len() } else { 0 }
     }
 
     fn copy_all(

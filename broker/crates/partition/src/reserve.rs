@@ -12,6 +12,9 @@ use std::{
 use common::units::TimestampMs;
 use storage::disk::DiskSpace;
 
+/// With less than this many times the reserve left, logs free their spare space, and overdue segments wait.
+pub(crate) const RESERVES_LOW: u64 = 2;
+
 /// How often the free space is read. Within this time, a disk cannot write as much as the reserve.
 const LOOK_AGAIN_MS: i64 = 100;
 /// Schedules wait if less than the reserve divided by this is free. A disk that producers have filled must still deliver.

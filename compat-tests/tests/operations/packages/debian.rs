@@ -105,7 +105,7 @@ async fn the_service_is_hardened_and_starts_again_after_a_crash() {
     let refused = "chronosctl topic create t && chronosctl forward start t --to 127.0.0.1:1";
     let printed = debian.try_sh(refused).1;
     assert!(printed.contains("Connection refused"), "{printed}");
-    debian.sh("chronosctl forward stop");
+    debian.sh("chronosctl forward stop --force");
     debian.sh("kill -9 $(systemctl show -P MainPID chronosdb)");
     debian.sh(WAIT_UNTIL_READY);
 

@@ -131,7 +131,9 @@ fn the_log_has_the_implied_key_so_that_a_new_leader_needs_no_setting() {
     assert_eq!(stored.headers, [owned_header(SCHEDULE_KEY, &hashed)]);
 
     let checked = check(vec![record(Some("k"), &[])], &topic(ONLY_KEY));
-    assert_eq!(visible(&checked)[0].headers, []);
+    // A forward job must take the record that replaces a timer.
+    let as_timer = owned_header("chronos-applied", &applied::TIMER);
+    assert_eq!(visible(&checked)[0].headers, [as_timer]);
     let trace = hold_frame(&checked).replaced_records().next();
     assert_eq!(
         value_of(&trace.unwrap().unwrap(), SCHEDULE_KEY).unwrap(),

@@ -277,6 +277,16 @@ impl Log {
         if writer.status != Status::Open {
             return Ok(expired);
         }
+        // A segment without visible records has no age until it is closed, and no further append may come.
+        let is_ageless = writer.active.index.read().max_timestamp < 0;
+        let is_old = writer.is_segment_old(now_ms, &self.config.read());
+        if rules.retention_ms.is_some()
+            && is_ageless
+            && is_old
+            && let Err(cause) = self.roll(&mut writer, now_ms)
+        {
+            tracing::debug!(%cause, "an idle segment stays open");
+        }
         let segments = Arc::clone(&self.segments.read());
         let facts = facts(&segments, writer.state.log_end, unpinned_to);
         let (mut count, kept) = removable_counts(&facts, writer.deleted_to, rules, needed, now_ms);
@@ -288,12 +298,6 @@ impl Log {
         let is_committed = facts.iter().take_while(|f| f.end <= committed).count();
         count = count.min(is_committed);
         if count == 0 {
-            // A segment without visible records has no age until it is closed, and no further append may come.
-            let is_ageless = facts.last().is_some_and(|f| f.youngest_ms == i64::MAX);
-            let is_old = writer.is_segment_old(now_ms, &self.config.read());
-            if rules.retention_ms.is_some() && is_ageless && is_old {
-                self.roll(&mut writer, now_ms).map_err(io::Error::other)?;
-            }
             return Ok(expired);
         }
         if count == segments.len() {

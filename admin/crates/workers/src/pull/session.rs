@@ -204,23 +204,11 @@ impl<'a> Session<'a> {
                 Some(session.open_dead_letters.end).filter(|end| *end > 0);
         }
         if stored.skip_lost {
-            let bounds = session
-                .inbox
-                .bounds(&session.inbox.describe()?.led)?
-                .into_iter();
-            session.skips_below = bounds.map(|(index, bounds)| (index, bounds.end)).collect();
+            session.allow_losses()?;
         }
-        let ids_since = session.ids_since();
-        for (index, cursor) in session.cursors.iter_mut().enumerate() {
-            if stored.skip_lost
-                && let Some(lost) = cursor.skip_lost()
-            {
-                (session.skips_below).retain(|at, _| usize::try_from(*at) != Ok(index));
-                output::warn(&format!(
-                    "partition {index} skips the lost offsets {lost:?}"
-                ));
-            }
-            if stored.accept_duplicates {
+        if stored.accept_duplicates {
+            let ids_since = session.ids_since();
+            for cursor in &mut session.cursors {
                 cursor.accept_duplicates(ids_since);
             }
         }
@@ -230,6 +218,21 @@ impl<'a> Session<'a> {
             session.read_times = Some(ReadTimes::new(session.cursors.len(), node_time));
         }
         Ok(session)
+    }
+
+    /// Lets each partition pass the loss for which it waits: removed records, or else the content of one dead letter.
+    fn allow_losses(&mut self) -> anyhow::Result<()> {
+        let bounds = self.inbox.bounds(&self.inbox.describe()?.led)?;
+        for (index, cursor) in (0..).zip(&mut self.cursors) {
+            if let Some(lost) = cursor.skip_lost() {
+                output::warn(&format!(
+                    "partition {index} skips the lost offsets {lost:?}"
+                ));
+            } else if let Some(bounds) = bounds.get(&index) {
+                self.skips_below.insert(index, bounds.end);
+            }
+        }
+        Ok(())
     }
 
     /// Tells the node up to which time the partitions are read. A failure ends the session: the node may have started again with fewer records.

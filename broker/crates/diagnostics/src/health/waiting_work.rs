@@ -1,78 +1,9 @@
 //! Reports work that needs an operator: records that hold retention back, and records that were given up without dead letters.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::collections::BTreeMap;
 
-use partition::{Partition, Protector};
-use serde::{Deserialize, Serialize};
-
-use super::{Problem, Reason, problem};
+use super::{HeldBackTopic, Problem, Reason, problem};
 use crate::report::Reports;
-
-/// The most readers that a node reports.
-const REPORTED_MAX: usize = 100;
-
-/// The expired records of a topic that a node keeps for a reader.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct HeldBackTopic {
-    /// The name of the topic.
-    pub topic: String,
-    /// The reader.
-    pub by: Protector,
-    /// The size of the segments. Other readers can need the same ones.
-    pub bytes: u64,
-}
-
-impl HeldBackTopic {
-    /// Returns the readers that hold the retention of these partitions back.
-    pub fn all(partitions: &[Arc<Partition>]) -> Vec<Self> {
-        let mut all = Self::sum(partitions.iter().flat_map(|partition| {
-            let held_back = partition.held_back();
-            held_back.by.into_iter().map(move |by| Self {
-                topic: partition.topic.to_string(),
-                by,
-                bytes: held_back.bytes,
-            })
-        }));
-        all.truncate(REPORTED_MAX);
-        all
-    }
-
-    /// Adds up the parts of each topic and reader. The largest sum comes first.
-    fn sum(parts: impl Iterator<Item = Self>) -> Vec<Self> {
-        let mut sums = BTreeMap::<_, u64>::new();
-        for Self { topic, by, bytes } in parts {
-            *sums.entry((topic, by)).or_default() += bytes;
-        }
-        let sums = sums
-            .into_iter()
-            .map(|((topic, by), bytes)| Self { topic, by, bytes });
-        let mut sums: Vec<_> = sums.collect();
-        sums.sort_by_key(|sum| std::cmp::Reverse(sum.bytes));
-        sums
-    }
-
-    /// Returns the command that ends the protection, and discards the work.
-    pub fn command(&self) -> String {
-        match &self.by {
-            Protector::ForwardJob(id) => format!("chronosctl forward stop {id} --force"),
-            Protector::ShareGroup(id) if !id.is_empty() => {
-                format!("chronosctl group delete {}", id.escape_debug())
-            }
-            Protector::DeadLetters => format!("chronosctl dlq purge {}", self.topic),
-            _ => format!("chronosctl topic trim {}", self.topic),
-        }
-    }
-
-    fn describe(&self) -> String {
-        format!(
-            "retention keeps {} expired bytes of {} for {}; finish that work, or discard it with {}",
-            self.bytes,
-            self.topic,
-            self.by,
-            self.command()
-        )
-    }
-}
 
 /// Returns a problem for each reader that holds retention back, and for each group that has given records up.
 pub(super) fn problems(reports: &Reports) -> Vec<Problem> {
@@ -120,6 +51,7 @@ pub(super) fn explain_low_disks(reports: &mut Reports) {
 #[cfg(test)]
 mod tests {
     use common::units::NodeId;
+    use partition::Protector;
 
     use super::*;
     use crate::report::NodeReport;

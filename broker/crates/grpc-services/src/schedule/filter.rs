@@ -87,10 +87,12 @@ impl Filter {
             && self.fits_content(&held.record)
     }
 
-    /// Works like [`Self::fits`], but also takes the record of an ended schedule. That has no due time, so a filter by time does not match it.
+    /// Works like [`Self::fits`], but also takes the record of an ended schedule. That has no due time, and no undo brings it back, so only a
+    /// filter that names a key or a header, and no time, matches it.
     pub(super) fn fits_or_ended(&self, held: &HeldRecord) -> bool {
         if ENDED.contains(&held.due) {
-            return !self.has_times && self.fits_content(&held.record);
+            let names_content = self.content != Wanted::default();
+            return names_content && !self.has_times && self.fits_content(&held.record);
         }
         self.fits(held)
     }

@@ -190,9 +190,14 @@ fn users_acls_and_quotas_keep_their_names() {
 }
 
 #[test]
+fn the_wait_for_replicas_keeps_its_stored_name() {
+    assert_stored_form::<Command>(&json!({"await_replicas": {"awaits": true}}));
+}
+
+#[test]
 fn pull_jobs_keep_their_stored_names() {
     let mut job = forward_job();
-    job["options"]["pull"] = json!({"inbox": "i", "topic": "t", "back": true, "start": -2, "drops_overdue": true, "key_is_schedule_key": true});
+    job["options"]["pull"] = json!({"inbox": "i", "topic": "t", "back": true, "start": -2, "drops_overdue": true, "key_is_schedule_key": true, "stores_tombstones": true});
     assert_stored_form::<BridgeJob>(&job);
     let state =
         json!({"version": 1, "value": "{}", "accepts_duplicates": true, "skips_lost": true});

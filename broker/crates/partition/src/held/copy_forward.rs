@@ -27,6 +27,8 @@ const SHARE: u64 = 4;
 /// An expired segment is emptied when it has been closed for so long, however many held records it has. So the data that retention has
 /// removed leaves the disk within 30 days, and no record is copied more often for that reason.
 const CLOSED_MS_MAX: i64 = 29 * 86_400_000;
+/// A retention check empties about so many bytes of overdue segments. All replicas need that space for the copies until they delete the segments.
+const STEP_BYTES: u64 = 1 << 29;
 
 /// Returns the size of a held record in its HOLD frame.
 pub fn size(place: HoldPlace) -> u64 {
@@ -52,15 +54,22 @@ pub fn worth_emptying(pinned: &[Pinned], held_bytes: &[u64]) -> usize {
     worth
 }
 
-/// Returns how many of the oldest segments must be emptied: because of their age, or because an operator has trimmed the log up to `trimmed_to`.
-pub fn overdue(pinned: &[Pinned], trimmed_to: Offset, now: TimestampMs) -> usize {
+/// Returns the oldest segments that must be emptied next: because of their age, or because an operator has trimmed the log up to `trimmed_to`.
+pub fn overdue(pinned: &[Pinned], trimmed_to: Offset, now: TimestampMs) -> &[Pinned] {
     let is_overdue = |segment: &Pinned| {
         segment.end <= trimmed_to || now.0.saturating_sub(segment.closed_ms) >= CLOSED_MS_MAX
     };
-    pinned
+    let count = pinned
         .iter()
         .rposition(is_overdue)
-        .map_or(0, |last| last + 1)
+        .map_or(0, |last| last + 1);
+    let mut bytes = 0;
+    let step = pinned.iter().take(count).take_while(|segment| {
+        let has_room = bytes < STEP_BYTES;
+        bytes += segment.bytes;
+        has_room
+    });
+    pinned.split_at(step.count()).0
 }
 
 /// Held records that fit in one frame.
@@ -192,8 +201,10 @@ mod tests {
 
     #[test]
     fn segments_are_overdue_after_29_days_or_a_trim() {
+        let pinned = pinned(&[1, 1, STEP_BYTES, 1]);
         let overdue =
-            |trimmed_to, now| overdue(&pinned(&[1; 3]), Offset(trimmed_to), TimestampMs(now));
+            |trimmed_to, now| overdue(&pinned, Offset(trimmed_to), TimestampMs(now)).len();
+        assert_eq!(overdue(4, 0), 3, "the next check continues");
         assert_eq!(overdue(0, CLOSED_MS_MAX), 0);
         assert_eq!(overdue(0, CLOSED_MS_MAX + 2), 2);
         assert_eq!(overdue(1, 0), 1);

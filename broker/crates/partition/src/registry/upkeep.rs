@@ -15,12 +15,15 @@ use tracing::debug;
 use tracing::{error, info, warn};
 
 use super::Registry;
-use crate::{Protection, TopicConfig, message_ids::flush::flush_all, partition::Partition};
+use crate::{
+    Protection, TopicConfig, message_ids::flush::flush_all, partition::Partition,
+    reserve::RESERVES_LOW,
+};
 
 /// The pause between two passes that erase the keys of settled records.
 const ERASE_KEYS_EVERY_MS: i64 = 86_400_000;
-/// Logs free their spare space when the disk has less than this many times the reserve left.
-const RESERVES_LOW: u64 = 2;
+/// The pause before the first pass of a node, which may be restarted each day.
+const FIRST_ERASE_AFTER_MS: i64 = 3_600_000;
 
 /// The number of threads that close partitions. Closing one waits for about a dozen syncs, and the node handles no requests meanwhile.
 const CLOSE_THREADS: usize = 16;
@@ -130,7 +133,10 @@ impl Registry {
     /// they are.
     fn sweep_keys_if_due(&self, erased_at: &mut Option<TimestampMs>) {
         let (now, keys) = (self.now(), &self.options.keys);
-        let must_erase = (now.0 - erased_at.get_or_insert(now).0).abs() >= ERASE_KEYS_EVERY_MS;
+        let erased = erased_at.get_or_insert(TimestampMs(
+            now.0 - ERASE_KEYS_EVERY_MS + FIRST_ERASE_AFTER_MS,
+        ));
+        let must_erase = (now.0 - erased.0).abs() >= ERASE_KEYS_EVERY_MS;
         let online = self.online();
         let pending = online.iter().map(|p| p.held().stored_size().records).sum();
         // The next retention check repeats a sweep that has met a change of leaders.

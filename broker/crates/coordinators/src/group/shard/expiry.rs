@@ -19,8 +19,12 @@ use crate::{
 
 /// A batch of a check ends with the record that reaches this size.
 const BATCH_BYTES: usize = 512 << 10;
-/// The stored due time of an offset whose group has read all records, and whose topic has held some. A replica that began empty does not know that.
-const AWAITS_RECORD: i64 = 1;
+/// Marks an offset whose group has read all records, and whose topic has held some; a replica that began empty does not know that. No idle period
+/// has this number.
+const AWAITS_RECORD: LastDue = LastDue {
+    idle_period: i64::MIN,
+    due_ms: 0,
+};
 
 /// The latest due time of a topic's records.
 #[derive(Clone, Copy, Debug)]
@@ -77,13 +81,12 @@ impl Idle<'_> {
     /// Returns the due time that an earlier check has found for this period.
     fn last_found_due_time(&self) -> Option<i64> {
         let last = self.value.last_due;
-        last.filter(|last| last.idle_period == self.period && last.due_ms != AWAITS_RECORD)
+        last.filter(|last| last.idle_period == self.period)
             .map(|last| last.due_ms)
     }
 
     fn awaits_record(&self) -> bool {
-        let last = self.value.last_due;
-        last.is_some_and(|last| last.due_ms == AWAITS_RECORD)
+        self.value.last_due == Some(AWAITS_RECORD)
     }
 
     fn position(&self) -> Position {
@@ -243,15 +246,18 @@ impl GroupShard {
             let Some(answer) = due_times.topics.get(topic).filter(|_| is_new) else {
                 continue;
             };
-            let begins_to_wait = answer.due.0 > 0 && !idle.awaits_record();
-            let found = due_ms.or(begins_to_wait.then_some(AWAITS_RECORD));
-            if let Some(due_ms) = found.filter(|due_ms| *due_ms > 0) {
+            let last_due = match due_ms {
+                None if answer.due.0 > 0 && !idle.awaits_record() => Some(AWAITS_RECORD),
+                None | Some(0) => None,
+                Some(due_ms) => Some(LastDue {
+                    idle_period: period,
+                    due_ms,
+                }),
+            };
+            if last_due.is_some() {
                 let value = OffsetValue {
                     topic_id: value.topic_id.or(Some(answer.id)),
-                    last_due: Some(LastDue {
-                        idle_period: period,
-                        due_ms,
-                    }),
+                    last_due,
                     ..value.clone()
                 };
                 records.push(record::offset(id, topic, partition, Some(&value)));

@@ -463,3 +463,20 @@ proptest! {
         check(steps)?;
     }
 }
+
+#[tokio::test]
+async fn a_cancelled_record_leaves_an_idle_log_that_is_full_of_held_ones() {
+    let mut world = world();
+    let ids: Vec<_> = (0..50).map(|n| world.hold(T0 + 3_650 * DAY + n)).collect();
+    world.tick(T0 + HOUR);
+    assert_eq!(cancel(&world, &ids[..1], T0 + HOUR).await, [Outcome::Done]);
+    let end = world.partition.offsets().log_end;
+    for day in 1..=44 {
+        retain(&world, T0 + day * DAY);
+    }
+    assert!(world.partition.log().first_kept() >= end);
+    let now = T0 + 44 * DAY;
+    let world = world.restarted(now);
+    assert_eq!(world.pending(), 49);
+    assert_eq!(cancel(&world, &ids[1..], now).await, [Outcome::Done; 49]);
+}

@@ -168,7 +168,7 @@ def test_an_edit_edits_and_reviews_show_what_defaults_decide(node: Node, browser
             (copy, {}, "to partition 4 of wide"),
             (copy, {}, "into partition 2, and librdkafka into partition 4"),
             (copy, {"key": "21"}, "to partition 0 of wide"),
-            ("replay?topic=narrow&into=wide", {}, "have 1 and 6 partitions"),
+            ("replay?topic=narrow&into=wide", {}, "choose for its key"),
             ("change-setting?topic=wide&name=retention.ms", {"value": "8d"}, "to 691200000"),
             ("change-setting?topic=wide&name=retention.ms", {}, "stays the same"),
             ("change-setting?topic=wide&name=chronos.schedule.enable", {"value": "false"}, "is delivered at once"),

@@ -52,17 +52,19 @@ def bad_and_ended_records_are_read_twice(node: Node, kafka: str) -> None:
     state = job.rpc("GetPullState")
     create_topic(node.kafka, f"dlq.pull.{job.inbox}")
     odd = [("twice", b"1"), ("twice", None), (b"gr\xf6\xdfe", b"")]
-    job.send({"a": odd, "soon": {AFTER: "soon"}, "b": {ID: "own"}, "resent": {ID: "own"}, "number": {"chronos-cancel": "0"}, "x" * 2_000_000: {}, "c": {}})
+    job.send({"a": odd, "soon": {AFTER: "soon"}, "b": {ID: "own"}, "resent": {ID: "own"}, "number": {"chronos-cancel": "0"}, "c": {}})
     job.expect("a", "b", "c")
     until = now_ms() + 12_000
     job.send({"once": {"chronos-repeat": "* * * * * *", "chronos-repeat-count": "1", "chronos-repeat-until": str(until), KEY: "once"}})
     job.expect("a", "b", "c", "once")
     wait_until("the schedule has ended", lambda: now_ms() > until, WAIT_S)
     job.repeat_from(state)
-    job.send({"d": {}})
+    job.send({"x" * 2_000_000: {}, "d": {}})
+    job.waits_for("it would lack the content of offset 7")
+    job.ctl("resume", "--skip-lost")
     job.expect("a", "b", "c", "once", "d")
     letters = list(read_all(node.kafka, f"dlq.pull.{job.inbox}").values())
-    assert [(letter.value(), header(letter, "__dlq.errors.offset")) for letter in letters] == [(b"soon", "1"), (b"number", "4"), (None, "5")]
+    assert [(letter.value(), header(letter, "__dlq.errors.offset")) for letter in letters] == [(b"soon", "1"), (b"number", "4"), (None, "7")]
     assert header(letters[0], f"__dlq.source.{AFTER}") == "soon" and AFTER in header(letters[0], "__dlq.errors.message")
 
 
@@ -114,7 +116,7 @@ def a_late_worker_skips_nothing_unasked(node: Node, kafka: str) -> None:
     job = Job(node, kafka, "late").start("--external-worker")
     job.send({"old": {}}, timestamp=now_ms() - 60_000)
     worker = job.worker()
-    job.waits_for("to earliest to pull them")
+    job.waits_for("to earliest, with --overdue, to pull them")
     worker.terminate()
     worker.wait(WAIT_S)
     job.start("--replace", *OWN_WORKER, *AGAIN).expect("old")

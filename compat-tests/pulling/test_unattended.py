@@ -212,7 +212,9 @@ def test_a_job_follows_a_new_password_and_a_new_kafka(node: Node, scratch: Path)
         kafka.start()
         job = Job(node, kafka.address, "t")
         job.send({None: {**CANCEL, KEY: "paid"}, "c": {}})
-        assert "pull seek" in node.ctl("-o", "table", *job.words, "--replace").stdout
+        assert "would get: sasl.password" in node.ctl(*job.words, "--replace").stderr
+        without_login = [f"--reset={name}" for name in ("security.protocol", "sasl.mechanism", "sasl.username", "sasl.password")]
+        assert "pull seek" in node.ctl("-o", "table", *job.words, "--replace", *without_login).stdout
         assert "has 2 to pull" in ctl(node, "pull", "seek", "--to", "earliest")[0]["message"]
         job.expect("c")
         assert [value for value, _ in held(node, "t")] == ["open"]

@@ -4,7 +4,7 @@
 use std::{fs, os::unix::fs::FileExt};
 
 use anyhow::{Context, ensure};
-use compat_tests::{cluster::Broker, ctl, nodes::Nodes, tool};
+use compat_tests::{cluster::Broker, nodes::Nodes, tool};
 
 /// Returns the sum of all series of a metric.
 fn sum(node: &Broker, name: &str) -> anyhow::Result<u64> {
@@ -56,13 +56,9 @@ async fn the_log_of_a_follower_is_measured_and_scrubbed() {
     let segment = paths.find(|path| path.extension().is_some_and(|end| end == "log"));
     let file = fs::File::options().write(true).open(segment.unwrap());
     file.unwrap().write_all_at(b"damage", 5_000).unwrap();
-    until_sum(&cluster, follower, "chronos_log_damaged_places", |places| {
-        places == 1
-    })
-    .await;
-    let health = ctl::run(&cluster.brokers[0], &["cluster", "health"]).unwrap();
-    let health = String::from_utf8(health.stdout).unwrap();
-    assert!(health.contains("DAMAGED"), "{health}");
+    // The damaged log is replaced within milliseconds, so only a counter shows it for certain.
+    let repairs = "chronos_cluster_replica_repairs_total";
+    until_sum(&cluster, follower, repairs, |count| count == 1).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -245,7 +245,8 @@ async fn a_stream_does_not_continue_in_a_new_topic_with_the_same_name() {
     };
     let mut stream = replays.stream_replay(request).await.unwrap().into_inner();
     stream.message().await.unwrap();
-    client::delete_topic(&bootstrap, "source").await.unwrap();
+    let delete = ["topic", "delete", "source", "--with-held"];
+    ctl::text(&cluster.brokers[0], &delete).unwrap();
     create(&bootstrap, "source", &replicas).await;
     let error = loop {
         match stream.message().await {

@@ -267,6 +267,9 @@ async fn forward_while_killing(victims: &[Victim], rounds: u64) -> anyhow::Resul
     let producing = tokio::spawn(produce(node.kafka.clone(), end));
 
     let mut worker = Worker::start(&node, &kafka.address(), &[TOPIC])?;
+    let log = worker.log.clone();
+    let count_starts = || read(&log).matches("forwarding delivered").count();
+    let mut earlier_starts = 0;
     for (round, victim) in (0..rounds).zip(victims.iter().cycle()) {
         let pause = rand::rng().random_range(100..4_000);
         sleep(Duration::from_millis(pause)).await;
@@ -274,9 +277,16 @@ async fn forward_while_killing(victims: &[Victim], rounds: u64) -> anyhow::Resul
         match victim {
             Victim::Worker => {
                 worker.kill()?;
+                earlier_starts = count_starts();
                 worker = Worker::start(&node, &kafka.address(), &[TOPIC])?;
             }
             Victim::Node => {
+                // A worker that has never reached its node takes the address for wrong, and exits.
+                let has_started = || {
+                    ensure!(count_starts() > earlier_starts, "{}", worker.log());
+                    Ok(())
+                };
+                eventually(Duration::from_secs(90), has_started).await?;
                 node.kill()?;
                 node.restart()?;
             }

@@ -218,6 +218,7 @@ async fn all_metrics_of_the_alerts_and_the_dashboard_exist() {
     let broker = Broker::start(&[
         "listeners=PLAINTEXT://127.0.0.1:0,SSL://127.0.0.1:0",
         &keystore,
+        "log.retention.check.interval.ms=100",
     ])
     .unwrap();
     let limit = [("chronos.schedule.max.deliveries.per.second", "1000")];
@@ -233,9 +234,11 @@ async fn all_metrics_of_the_alerts_and_the_dashboard_exist() {
         ctl::rows(&broker, &["produce", "t", "-v", value]).unwrap();
     }
     ctl::rows(&broker, &["group", "setup", "queue", "--topic", "t"]).unwrap();
+    ctl::rows(&broker, &["topic", "alter", "t", "-c", "retention.ms=1"]).unwrap();
     let has_age = tool::eventually(Duration::from_mins(1), || {
         let (_, page) = tool::http_get(&broker.http, "/metrics")?;
         anyhow::ensure!(page.contains("unfinished_age_seconds{group=\"queue\"}"));
+        anyhow::ensure!(page.contains("chronosctl group delete queue"));
         Ok(())
     });
     has_age.await.unwrap();

@@ -66,7 +66,8 @@ impl TimerStore {
 
     /// Replaces all due times by those of the timers.
     fn rewrite_moved(&mut self) -> Result<(), StoreError> {
-        let (mut runs, mut times) = (Vec::new(), Vec::new());
+        let mut runs = Vec::new();
+        let mut times = Vec::new();
         let mut written = Ok(());
         let timers = self.snapshot();
         timers.for_each(TimerKey::FIRST, DueTime(i64::MAX), &mut |entry| {

@@ -19,6 +19,17 @@ pub(crate) struct ReplaceArgs {
     reset: Vec<String>,
 }
 
+/// The options that `forward start` and `pull start` have in common, as the user gave them.
+#[derive(Debug)]
+pub(crate) struct CommonOptions {
+    pub(crate) bootstrap_servers: String,
+    pub(crate) prefix: Option<String>,
+    pub(crate) dead_letter_topic: Option<String>,
+    pub(crate) at_least_once: bool,
+    pub(crate) external_worker: bool,
+    pub(crate) config: Vec<(String, String)>,
+}
+
 /// Chooses each option of a job: the given one, or else the stored one, unless that is reset.
 #[derive(Debug)]
 pub(crate) struct Choice {
@@ -68,12 +79,7 @@ impl Choice {
     }
 
     /// Chooses an option with a text. An empty one stands for the default.
-    pub(crate) fn text(
-        &mut self,
-        name: &str,
-        given: Option<String>,
-        stored: &str,
-    ) -> anyhow::Result<String> {
+    fn text(&mut self, name: &str, given: Option<String>, stored: &str) -> anyhow::Result<String> {
         let stored = (!stored.is_empty()).then(|| stored.to_owned());
         Ok(self
             .value(name, given, stored, String::clone)?
@@ -86,8 +92,37 @@ impl Choice {
         Ok(given || keeps && stored)
     }
 
+    /// Chooses the options that jobs of both directions have.
+    pub(crate) fn common_options(
+        &mut self,
+        given: CommonOptions,
+        stored: &pb::ForwardJobOptions,
+    ) -> anyhow::Result<pb::ForwardJobOptions> {
+        Ok(pb::ForwardJobOptions {
+            topic_prefix: self.text("prefix", given.prefix, &stored.topic_prefix)?,
+            dead_letter_topic: self.text(
+                "dead-letter-topic",
+                given.dead_letter_topic,
+                &stored.dead_letter_topic,
+            )?,
+            at_least_once: self.flag("at-least-once", given.at_least_once, stored.at_least_once)?,
+            external_worker: self.flag(
+                "external-worker",
+                given.external_worker,
+                stored.external_worker,
+            )?,
+            client_settings: self.client_settings(
+                given.config,
+                &given.bootstrap_servers,
+                stored,
+            )?,
+            bootstrap_servers: given.bootstrap_servers,
+            ..Default::default()
+        })
+    }
+
     /// Chooses the settings of the other cluster's client. Fails if a stored credential would go to another `address`.
-    pub(crate) fn client_settings(
+    fn client_settings(
         &mut self,
         given: Vec<(String, String)>,
         address: &str,

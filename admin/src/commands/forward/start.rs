@@ -19,7 +19,7 @@ use crate::commands::bridge::{
     describe,
     first_report::{has_old_report, wait_while},
     jobs,
-    replace::{Choice, Kept, ReplaceArgs},
+    replace::{Choice, CommonOptions, Kept, ReplaceArgs},
     service::{Client, client, get_if_any},
 };
 
@@ -75,28 +75,18 @@ impl StartArgs {
         stored: &pb::ForwardJobOptions,
     ) -> anyhow::Result<(pb::CreateForwardJobRequest, Kept)> {
         let mut choice = Choice::new(&self.replace);
+        let given = CommonOptions {
+            bootstrap_servers,
+            prefix: self.prefix,
+            dead_letter_topic: self.dead_letter_topic,
+            at_least_once: self.at_least_once,
+            external_worker: self.external_worker,
+            config: self.config,
+        };
         let options = pb::ForwardJobOptions {
             topics: self.topics,
-            topic_prefix: choice.text("prefix", self.prefix, &stored.topic_prefix)?,
             all_records: choice.flag("all-records", self.all_records, stored.all_records)?,
-            dead_letter_topic: choice.text(
-                "dead-letter-topic",
-                self.dead_letter_topic,
-                &stored.dead_letter_topic,
-            )?,
-            client_settings: choice.client_settings(self.config, &bootstrap_servers, stored)?,
-            at_least_once: choice.flag(
-                "at-least-once",
-                self.at_least_once,
-                stored.at_least_once,
-            )?,
-            external_worker: choice.flag(
-                "external-worker",
-                self.external_worker,
-                stored.external_worker,
-            )?,
-            bootstrap_servers,
-            pull: None,
+            ..choice.common_options(given, stored)?
         };
         let request = pb::CreateForwardJobRequest {
             job_id: self.job,

@@ -153,7 +153,8 @@ pub(super) async fn run(
     format: Format,
     args: &SetupArgs,
 ) -> anyhow::Result<ExitCode> {
-    let (group, mut changes) = (&args.group, args.changes()?);
+    let group = &args.group;
+    let mut changes = args.changes()?;
     let mut rows = settings::read(cluster, wire::GROUP, group).await?;
     ensure!(
         rows.iter().any(|row| row.setting == OFFSET_RESET),

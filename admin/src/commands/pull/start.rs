@@ -21,7 +21,7 @@ use crate::{
         describe,
         first_report::has_old_report,
         jobs,
-        replace::{Choice, Kept, ReplaceArgs},
+        replace::{Choice, CommonOptions, Kept, ReplaceArgs},
         request::position,
         service::{Client, get, get_if_any},
     },
@@ -181,28 +181,20 @@ impl StartArgs {
         bootstrap_servers: String,
         stored: &pb::ForwardJobOptions,
     ) -> anyhow::Result<(pb::CreateForwardJobRequest, Kept)> {
-        let (job_id, mut choice) = (self.job_id(), Choice::new(&self.replace));
-        let options = pb::ForwardJobOptions {
-            pull: Some(self.pull_options(&mut choice, stored.pull.as_ref())?),
-            topic_prefix: choice.text("prefix", self.prefix, &stored.topic_prefix)?,
-            dead_letter_topic: choice.text(
-                "dead-letter-topic",
-                self.dead_letter_topic,
-                &stored.dead_letter_topic,
-            )?,
-            at_least_once: choice.flag(
-                "at-least-once",
-                self.at_least_once,
-                stored.at_least_once,
-            )?,
-            external_worker: choice.flag(
-                "external-worker",
-                self.external_worker,
-                stored.external_worker,
-            )?,
-            client_settings: choice.client_settings(self.config, &bootstrap_servers, stored)?,
+        let job_id = self.job_id();
+        let mut choice = Choice::new(&self.replace);
+        let pull = self.pull_options(&mut choice, stored.pull.as_ref())?;
+        let given = CommonOptions {
             bootstrap_servers,
-            ..Default::default()
+            prefix: self.prefix,
+            dead_letter_topic: self.dead_letter_topic,
+            at_least_once: self.at_least_once,
+            external_worker: self.external_worker,
+            config: self.config,
+        };
+        let options = pb::ForwardJobOptions {
+            pull: Some(pull),
+            ..choice.common_options(given, stored)?
         };
         let request = pb::CreateForwardJobRequest {
             job_id,

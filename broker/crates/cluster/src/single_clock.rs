@@ -117,10 +117,8 @@ impl Steps {
     }
 
     fn time(&self, now: Reading) -> Time {
-        let (believed, shown) = (
-            TimestampMs(self.booted_at_ms + now.boot_ms),
-            TimestampMs(now.wall_ms),
-        );
+        let believed = TimestampMs(self.booted_at_ms + now.boot_ms);
+        let shown = TimestampMs(now.wall_ms);
         // The slowest of the times that the clock would show without its last steps.
         let doubted = self.recent.iter().rev().scan(0, |sum, step| {
             *sum += step.ahead_ms;

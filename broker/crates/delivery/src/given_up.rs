@@ -36,7 +36,8 @@ pub struct GivenUpCounts(BTreeMap<(String, TopicId), Count>);
 
 impl GivenUpCounts {
     pub(crate) fn add(&mut self, group: &str, topic: TopicId, records: u64) {
-        let (key, last_at) = ((group.to_owned(), topic), Instant::now());
+        let key = (group.to_owned(), topic);
+        let last_at = Instant::now();
         if self.0.len() < COUNTED_MAX || self.0.contains_key(&key) {
             let records = records + self.0.get(&key).map_or(0, |count| count.records);
             self.0.insert(key, Count { records, last_at });

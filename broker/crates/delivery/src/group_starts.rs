@@ -50,7 +50,8 @@ impl DeliveryContext {
     pub(crate) async fn group_starts(&self, wanted: WantedGroups) -> (Vec<GroupStart>, bool) {
         let store = &self.store;
         if matches!(wanted, WantedGroups::OfTopic(_)) || store.metadata.image().is_upgraded() {
-            let (query, here) = (Query::Starts(wanted), self.group_starts_here(wanted));
+            let query = Query::Starts(wanted);
+            let here = self.group_starts_here(wanted);
             let (groups, is_complete) = store.of_all_shards(Kind::ShareQuery, &query, here).await;
             return (groups.into_iter().flatten().collect(), is_complete);
         }

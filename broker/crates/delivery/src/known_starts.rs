@@ -128,7 +128,8 @@ mod tests {
 
     #[test]
     fn a_silent_shard_costs_no_known_job_and_keeps_other_records_for_a_limited_time() {
-        let (mut known, now) = (KnownStarts::default(), Instant::now());
+        let mut known = KnownStarts::default();
+        let now = Instant::now();
         let limit = |known: &KnownStarts, now| {
             let protection = known.of_silent_shard(NeededRecords::ALL, now);
             protection.map(|protection| protection.records.retention_ms)

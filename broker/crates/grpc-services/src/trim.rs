@@ -32,7 +32,8 @@ pub(super) async fn respond(
         kafka_handlers::delete_records::deletable(broker, &request.topic, request.partition);
     let partition = checked.map_err(|error| kafka::error_status(error, None))?;
     let offsets = partition.offsets();
-    let (before, end) = (offsets.log_start.0, offsets.visible_end.0);
+    let before = offsets.log_start.0;
+    let end = offsets.visible_end.0;
     let first = request.before_offset.unwrap_or(end);
     if first < 0 {
         return Err(invalid("before_offset", "must not be negative"));

@@ -4,7 +4,7 @@ use std::{collections::HashMap, sync::Arc};
 
 use metadata::Image;
 
-const NAME_LEN_MAX: usize = 249;
+pub(super) const NAME_LEN_MAX: usize = 249;
 
 /// Returns why a name is refused, in Kafka's words.
 pub(super) fn refuse(name: &str) -> Option<String> {

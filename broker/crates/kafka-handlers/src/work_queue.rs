@@ -24,13 +24,12 @@ use super::{
     auto_create::{self, NewTopics, Refused, Wish},
     config_change::{Changes, Target},
     topic_changes::Deadline,
+    topic_name::NAME_LEN_MAX,
 };
 
 /// The pauses while a shard of `__share_group_state` loads.
 const RETRY_EVERY: Duration = Duration::from_millis(100);
 const SHARD_TIMEOUT: Duration = Duration::from_secs(10);
-/// The most characters of a topic's name.
-const TOPIC_LEN_MAX: usize = 249;
 
 fn has_settings(broker: &Broker, group: &str) -> bool {
     broker.metadata.image().group_configs.contains_key(group)
@@ -173,7 +172,7 @@ pub(super) async fn add_defaults(
 /// Returns the name of a group's dead-letter topic. The id of a group can have characters that the name of a topic cannot.
 fn dead_letter_topic(prefix: &str, group: &str) -> String {
     let prefix = if prefix.is_empty() { "dlq." } else { prefix };
-    let name = prefix.chars().chain(group.chars()).take(TOPIC_LEN_MAX);
+    let name = prefix.chars().chain(group.chars()).take(NAME_LEN_MAX);
     name.map(|c| if common::is_name_char(c) { c } else { '-' })
         .collect()
 }

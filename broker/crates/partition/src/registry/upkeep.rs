@@ -132,7 +132,8 @@ impl Registry {
     /// Removes schedule keys without a held record from the index if there may be many. Once a day, it erases them from the disk, however few
     /// they are.
     fn sweep_keys_if_due(&self, erased_at: &mut Option<TimestampMs>) {
-        let (now, keys) = (self.now(), &self.options.keys);
+        let now = self.now();
+        let keys = &self.options.keys;
         let erased = erased_at.get_or_insert(TimestampMs(
             now.0 - ERASE_KEYS_EVERY_MS + FIRST_ERASE_AFTER_MS,
         ));

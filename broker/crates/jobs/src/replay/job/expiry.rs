@@ -10,7 +10,8 @@ use crate::replay::replayed::Replayed;
 impl Partitions {
     /// Returns the oldest timestamp of a record whose copy the target keeps; `None` if it keeps all copies of the job.
     fn oldest_kept_ms(&self, spec: &JobSpec) -> Option<i64> {
-        let (image, clock) = (self.context.metadata.image(), &self.context.clock);
+        let image = self.context.metadata.image();
+        let clock = &self.context.clock;
         let target = image.topic_by_id(spec.target_id)?;
         let config = TopicConfig::resolve(&target.configs, &self.context.config.get());
         // After a step of a test's clock, retention counts from the append.
